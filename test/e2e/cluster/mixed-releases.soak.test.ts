@@ -104,7 +104,19 @@ async function useLevel4(node: LocalNode, cli: string) {
   const folder = path.join(cluster.dir, name)
   await mkdir(folder)
   await writeFile(path.join(folder, 'main.cjs'), inlineServer({ name: `() => '${name}'` }).args[1])
-  const add = ['server', 'add', name, '--url', node.url, '--upload', folder, '--', process.execPath, 'main.cjs']
+  const add = [
+    'server',
+    'add',
+    name,
+    '--stateless',
+    '--url',
+    node.url,
+    '--upload',
+    folder,
+    '--',
+    process.execPath,
+    'main.cjs',
+  ]
   await promisify(execFile)(process.execPath, [cli, ...add])
   uploads.push(name)
   for (const each of cluster.nodes)

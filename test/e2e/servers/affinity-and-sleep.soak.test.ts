@@ -45,7 +45,7 @@ describe('the published memory server', () => {
   })
 
   it('runs on every node with --replicas all, with a warning', async () => {
-    const added = await cli('server', 'add', 'many', '--replicas', 'all', '--', ...memory())
+    const added = await cli('server', 'add', 'many', '--replicas', 'all', '--set', 'isolation=auto', '--', ...memory())
     expect(added.stderr).not.toContain('one replica')
     for (const node of cluster.nodes) await hostsOf(node, 'many', 3)
     expect((await cli('server', 'show', 'many')).stdout).toMatch(
@@ -64,7 +64,9 @@ describe('a server with idleMs', { tags: ['soak'] }, () => {
   it('sleeps, stays listed without an alert, and is woken once by calls through all nodes', async () => {
     const echo = fixture('echo')
     const settings = ['--set', 'placement.idleMs=1500', '--set', 'healthCheck.intervalMs=50']
-    expect(await cli('server', 'add', 'lazy', ...settings, '--', echo.command, ...echo.args)).toMatchObject({ code: 0 })
+    expect(
+      await cli('server', 'add', 'lazy', '--stateless', ...settings, '--', echo.command, ...echo.args),
+    ).toMatchObject({ code: 0 })
     const first = await pidOf(n1, 'lazy')
     await asleep()
     await waitFor('its process to end', () => findProcess(first) === null)

@@ -120,7 +120,7 @@ afterAll(async () => {
 describe('isolation: principal', () => {
   it('is what the CLI writes for a command, and removes for a volume', async () => {
     const added = await cli('server', 'add', 'added', '--', notebook.command, ...notebook.args)
-    expect(added).toMatchObject({ code: 0, stderr: expect.stringContaining('one process for each principal') })
+    expect(added).toMatchObject({ code: 0, stderr: expect.stringContaining("keeps each person's data") })
     expect((await shown('added')).definition.isolation).toBe('principal')
     expect(await cli('server', 'update', 'added', '--yes', '--volume')).toMatchObject({
       code: 0,

@@ -11,7 +11,7 @@ const volume = (...args: string[]) => succeeds('server', 'volume', ...args)
 
 it("makes volumes of the users' files, which then survive their node", async () => {
   publish('notes', '1.0.0')
-  await succeeds('server', 'add', 'notes', '--stateful', ...launcher)
+  await succeeds('server', 'add', 'notes', '--stateful', '--set', 'volume=false', ...launcher)
   for (const who of ['ada', 'bob']) await write(who, `of ${who}`)
   expect(await succeeds('server', 'show', 'notes')).toMatch(/beside its code .* stay on n\d .*--user-volumes/)
   expect(await succeeds('server', 'update', 'notes', '--user-volumes')).toMatch(/starts with the files .* beside/)

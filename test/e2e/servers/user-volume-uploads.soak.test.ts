@@ -13,7 +13,16 @@ const script = 'node_modules/notes/index.mjs'
 
 it("gives an idle user's files to a new volume that is first used on another node", async () => {
   const upload = directoryWith({ [script]: `globalThis.here = new URL('.', import.meta.url).pathname\n${fixture}` })
-  const flags = ['--stateful', '--upload', upload, '--set', 'rollout.healthyMs=0', ...(hasSandbox ? ['--sandbox'] : [])]
+  const flags = [
+    '--stateful',
+    '--set',
+    'volume=false',
+    '--upload',
+    upload,
+    '--set',
+    'rollout.healthyMs=0',
+    ...(hasSandbox ? ['--sandbox'] : []),
+  ]
   await succeeds('server', 'add', 'notes', ...flags, '--', 'node', script)
   const here = await run('ada', `fs.writeFileSync(here + 'notes.db', 'mine'); return here`)
   const host = cluster.nodes.find(({ dataDir }) => here.startsWith(`${dataDir}/`))
