@@ -277,7 +277,7 @@ async function failover(): Promise<void> {
   for (const keys of [{ volume: false }, {}])
     await withBed(390, async (bed) => {
       const { cluster, users } = bed
-      await bed.add('s', { ...small, ...keys })
+      await bed.add('s', { ...small, env: { WRITES_NOTHING: '1' }, ...keys })
       const round = (): Promise<unknown> => pLimit(callsAtOnce).map(users, (user) => bed.call(user, 's'))
       const used = (): number => sum(cluster.nodes.map(({ pid }) => cpuMs(pid) ?? 0))
       for (let warming = 0; warming < rounds; warming++) await round()
