@@ -3,11 +3,11 @@ import { adminKey, simulate } from '../world/cluster.ts'
 import type { Service, ServiceRequest } from '../world/scripted-service.ts'
 
 /** A new URL with an id is refused unless the id is public. So to get it masked, this declares it and takes that back. */
-export async function addApi(cluster, entry): Promise<void> {
+export async function addApi(cluster, entry, key = adminKey): Promise<void> {
   const [id] = /[\da-f]{24,}$/.exec(entry.url) ?? []
-  if (id === undefined || entry.api?.public) return cluster.must(adminKey, 'POST /servers', entry)
-  await cluster.must(adminKey, 'POST /servers', { ...entry, api: { ...entry.api, public: [id] }, disabled: true })
-  await cluster.must(adminKey, `PATCH /servers/${entry.name}`, { api: { public: null }, disabled: false })
+  if (id === undefined || entry.api?.public) return cluster.must(key, 'POST /servers', entry)
+  await cluster.must(key, 'POST /servers', { ...entry, api: { ...entry.api, public: [id] }, disabled: true })
+  await cluster.must(key, `PATCH /servers/${entry.name}`, { api: { public: null }, disabled: false })
 }
 
 export function withApi({ nodes = 1, entry = {}, config = {}, scripts = {}, document = null, disks }, scenario) {

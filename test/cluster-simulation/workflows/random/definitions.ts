@@ -189,7 +189,7 @@ export class Definitions {
     }
     if (uses('files', 5)) return this.#passFile(body, inside)
     if (uses('model', 10)) {
-      const options = some({ system: 'Be brief.', schema: anyObject, turnsMax: 3 })
+      const options = some({ system: 'Be brief.', schema: anyObject, turnsMax: 3, truncate: true })
       const prompt = `${path} ${root} ${body.run}`
       return { model: { prompt, tools: ['write'], ...options }, ...some({ onUnknown: 'fail' }) }
     }

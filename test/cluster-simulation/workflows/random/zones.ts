@@ -43,7 +43,7 @@ export class Zones {
       const document = { openapi: '3.0.0', info: { title: name, version: '1' }, paths }
       const headers = { 'content-type': 'application/octet-stream' }
       const { digest } = await cluster.must(adminKey, 'POST /api-documents', document, { headers })
-      await addApi(cluster, { name, url: `http://zones.test/${zoneIds[name]}`, api: { digest } })
+      await addApi(cluster, { name, url: `http://zones.test/${zoneIds[name]}`, api: { digest } }, adminKey)
     }
     await cluster.time.sleep(this.servers.length * 1500)
   }
