@@ -302,6 +302,8 @@ describe('a follower that needs compacted entries', () => {
     vi.useRealTimers()
     const dataDir = await folder()
     const offsets: number[] = []
+    const sentAlthoughReceived: number[] = []
+    let received = 0
     let cuts = 0
     const cluster: LoopCluster = new LoopCluster(
       { snapshotEntries: 20, electionTimeoutMs: 600 },
@@ -311,10 +313,13 @@ describe('a follower that needs compacted entries', () => {
           const transport = socketTransport(link)
           const send = transport.send.bind(transport)
           transport.send = (to, lane, type, payload) => {
-            const message = type === frameTypes['snapshot-chunk'] ? decodeSnapshotMessage(type, payload) : null
-            if (message !== null && 'offset' in message) offsets.push(message.offset)
+            const isChunk = type === frameTypes['snapshot-chunk']
+            if (type === frameTypes['snapshot-resume'])
+              received = Math.max(received, decodeSnapshotMessage(type, payload).offset)
+            if (isChunk) offsets.push(decodeSnapshotMessage(type, payload).offset)
+            if (isChunk && offsets.at(-1) < received) sentAlthoughReceived.push(offsets.at(-1))
             const left = send(to, lane, type, payload)
-            if (id === n1 && (offsets.length === 5 || offsets.length === 11) && message !== null) {
+            if (isChunk && (offsets.length === 5 || offsets.length === 11)) {
               cuts += 1
               transport.disconnect(to)
             }
@@ -336,9 +341,9 @@ describe('a follower that needs compacted entries', () => {
     expect(joiner.recorder.commands()).toEqual(leader.recorder.commands())
     expect(cuts).toBe(2)
     expect(new Set(offsets).size).toBeGreaterThan(12)
-    // Only a chunk that was in flight when the connection broke is resent.
-    expect(offsets.length - new Set(offsets).size).toBeLessThanOrEqual(2)
-    expect(offsets).toEqual(offsets.toSorted((a, b) => a - b))
+    // A whole window of chunks may be in flight when the connection breaks. Only those are sent again.
+    expect(received).toBeGreaterThan(0)
+    expect(sentAlthoughReceived).toEqual([])
   })
 })
 
