@@ -333,6 +333,22 @@ describe('source layout', () => {
     expect(files.filter((file) => bareLevel.test(readFileSync(file, 'utf8')))).toEqual([])
   })
 
+  it('leaves it to model/server/sharing.ts to compare the isolation of a server', () => {
+    const comparison =
+      /[iI]solation(?:'\]|\(\))? [=!]== (?!undefined|null)|includes\([\w.?]*(?:\[')?isolation\b|isolations\.includes|switch \([\w.?]*isolation\)/
+    // These write the key, validate it or print it.
+    const exempt = [
+      'cli/commands/servers/routing.ts',
+      'cli/commands/servers/server-defaults.ts',
+      'config/sections/volume.ts',
+      'features/servers/management/whole-entries.ts',
+      'model/server/kept-defaults.ts',
+      'model/server/server-defaults.ts',
+    ]
+    const comparing = files.filter((file) => comparison.test(withoutComments(readFileSync(file, 'utf8'))))
+    expect(comparing.map((file) => path.relative(src, file)).sort()).toEqual([...exempt, 'model/server/sharing.ts'])
+  })
+
   it('describes every folder of src/ in docs/internals/architecture.md', () => {
     const page = readFileSync(path.join(root, 'docs/internals/architecture.md'), 'utf8')
     expect([...new Set(files.map(folderOf))].filter((folder) => !page.includes(`\`${folder}/\``))).toEqual([])

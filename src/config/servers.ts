@@ -1,6 +1,7 @@
-import { isolatedProcesses, spreadsUsers, type ConfiguredServer } from '../model/server/configured-server.ts'
+import { isolatedProcesses, type ConfiguredServer } from '../model/server/configured-server.ts'
 import { withCredentialUse } from '../model/server/credential-references.ts'
 import { balancingOf } from '../model/server/routing-policy.ts'
+import { spreadsUsers } from '../model/server/sharing.ts'
 import { compareIds, isServerName } from '../model/ids.ts'
 import { assert } from '../std/assert.ts'
 import type { Config } from './schema.ts'

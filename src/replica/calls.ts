@@ -5,10 +5,10 @@
 import type { Call, CallListener, Outcome } from '../mcp/calls/call.ts'
 import { toolNameOf } from '../mcp/routing/demand.ts'
 import { timeOf } from '../mcp/upstream/server/call-time.ts'
-import { hasOneProcessPerUser } from '../mcp/upstream/server/owners.ts'
 import type { ServerName } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { reasonForCallers, refusalOf } from '../model/server/replica.ts'
+import { sharingOf } from '../model/server/sharing.ts'
 import type { Clock } from '../std/clock.ts'
 import { within } from '../std/within.ts'
 import type { Instance } from './instance.ts'
@@ -104,7 +104,7 @@ export class ReplicaCalls {
     if (call.origin === null) return current
     const holder = this.#replica.holderOf(call.origin.session) ?? current
     if (holder === current) return current
-    const followsUser = hasOneProcessPerUser(holder.spec.server) || holder.traffic.users?.isLeftBehind?.(call)
+    const followsUser = sharingOf(holder.spec.server).hasOneProcessPerUser || holder.traffic.users?.isLeftBehind?.(call)
     if (!call.origin.isContinued || followsUser) {
       holder.traffic.sessions.delete(call.origin.session)
       return current

@@ -5,8 +5,8 @@
  */
 import type { UpstreamLimits } from '../mcp/upstream/limits.ts'
 import type { ConnectionStatus } from '../mcp/upstream/server/connections.ts'
-import { isolationOf } from '../mcp/upstream/server/isolation-of.ts'
 import { reasonFor, type Phase } from '../model/server/replica.ts'
+import { sharingOf } from '../model/server/sharing.ts'
 import { Backoff } from '../std/backoff.ts'
 import type { Random } from '../std/random.ts'
 import { sameValue } from '../std/same-value.ts'
@@ -72,7 +72,7 @@ export class Instance {
     this.launched = this.spec = spec
     this.traffic = newTraffic(this)
     this.reason = `server ${spec.server.name} is starting`
-    this.isolation = isolationOf(spec.server, null)
+    this.isolation = sharingOf(spec.server).isolation
     this.#agenda = agenda
     this.#limits = limits
     this.#backoff = new Backoff({ minMs: limits.restartDelayMinMs, maxMs: limits.restartDelayMaxMs }, random)

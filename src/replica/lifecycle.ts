@@ -19,9 +19,9 @@
  * - An exclusive instance starts only after every other instance has stopped.
  */
 import { filtersAlike } from '../mcp/upstream/listings/filters.ts'
-import { hasOneProcessPerUser } from '../mcp/upstream/server/owners.ts'
 import { acceptsCalls, isSleeping } from '../model/server/replica.ts'
 import { rolloutSettingsOf } from '../model/server/rollout-settings.ts'
+import { sharingOf } from '../model/server/sharing.ts'
 import { unreachable } from '../std/assert.ts'
 import { Instance, sessionCheckMs, type InstanceOptions } from './instance.ts'
 import { Agenda, type Command, type Effect, type Gate, type Lease } from './model.ts'
@@ -272,7 +272,7 @@ export class ReplicaLifecycle {
     if (previous === null || previous === next) return
     const { server } = next.spec
     const old = previous.spec.server
-    const keepsSessions = !hasOneProcessPerUser(old) && grantsAlike(old, server)
+    const keepsSessions = !sharingOf(old).hasOneProcessPerUser && grantsAlike(old, server)
     const movesUsers = previous.isReady && keepsUsers(old, server)
     previous.retire(keepsSessions ? rolloutSettingsOf(server).drainMs : 0)
     if (movesUsers) return this.#agenda.add({ kind: 'move-users', instance: previous })

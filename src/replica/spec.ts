@@ -6,6 +6,7 @@ import type { ConfiguredServer } from '../model/server/configured-server.ts'
 import { isPersonal } from '../model/server/credential-references.ts'
 import type { Amounts } from '../model/server/routing-policy.ts'
 import { keyPaths, partOf } from '../model/server/server-keys.ts'
+import { hasSameOwners } from '../model/server/sharing.ts'
 import { sameValue } from '../std/same-value.ts'
 
 /** Everything that decides whether a running process can stay. */
@@ -108,7 +109,5 @@ function hasSameRoots(a: ConfiguredServer, b: ConfiguredServer): boolean {
  * apply at once.
  */
 export function keepsUsers(old: ConfiguredServer, next: ConfiguredServer): boolean {
-  return (
-    old.isolation === next.isolation && filtersAlike(old, next) && hasSameRoots(old, next) && !confinesMore(old, next)
-  )
+  return hasSameOwners(old, next) && filtersAlike(old, next) && hasSameRoots(old, next) && !confinesMore(old, next)
 }

@@ -22,6 +22,7 @@ import { asksForGpu } from './spec.ts'
 import { hasDocument, type ApiDocument } from '../model/server/http-api.ts'
 import { volumeAccessOf } from '../model/server/volume-access.ts'
 import { requireSendableHeaders } from '../model/server/sendable-headers.ts'
+import { whenExclusive } from '../model/server/sharing.ts'
 
 const startSteps: readonly StartStep[] = [
   checkedHeaders,
@@ -125,7 +126,7 @@ function fencingToken(launch: Launch, { instance }: StartContext): Launch {
   const { link, isolation } = launch.server
   if (epoch === 0 || link.kind !== 'stdio') return launch
   const env = { ...link.env, QUORATE_PLACEMENT_EPOCH: String(epoch) }
-  const fenced = { isolation: isolation === 'auto' ? 'shared' : isolation, link: { ...link, env } } as const
+  const fenced = { isolation: whenExclusive(isolation), link: { ...link, env } }
   return { ...launch, server: { ...launch.server, ...fenced } }
 }
 

@@ -20,6 +20,7 @@ import type { RequestContext } from '../../model/identity/principal.ts'
 import type { Proposal } from '../../model/cluster/proposal.ts'
 import { realmOf } from '../../model/identity/realm.ts'
 import { hasSharedVolume, hasUserVolumes } from '../../model/server/volume.ts'
+import { sharingOf } from '../../model/server/sharing.ts'
 import type { Operation, OperationContext } from '../../operations/operation.ts'
 import { groupApply, groupDelete, groupShow } from '../clients/groups/operations.ts'
 import { keyList, keyRevoke, keyUpdate } from '../security/access/operations.ts'
@@ -136,7 +137,7 @@ export class Consequences {
   /** A sample of each kind of place in which the server can have files. */
   #placesOf(name: string): Pick<Stored, 'place' | 'user'>[] {
     const policy = this.#ports.registry.entries.get(name)?.policy
-    const user = policy?.isolation === 'principal' ? { key: '', principal: null } : null
+    const user = policy && sharingOf(policy).keepsUserState ? { key: '', principal: null } : null
     const places = [
       hasSharedVolume(policy) && { place: 'volume', user: null },
       hasUserVolumes(policy) && { place: 'volume', user },

@@ -3,7 +3,7 @@
  * again. That looks like a repair, but the new server gets only the volumes of the old one, and not the files that were
  * saved elsewhere.
  */
-import { hasFilesPerUser } from '../../model/server/step-directory.ts'
+import { sharingOf } from '../../model/server/sharing.ts'
 import { removalsOf } from '../servers/registry/state/removed.ts'
 import type { Consequence } from './operations.ts'
 import type { ConsequencePorts } from './ports.ts'
@@ -21,7 +21,7 @@ export async function filesOfPredecessors(
   return predecessors
     .filter(({ id, registered: { policy } }) =>
       // Where each user has a process, the shared one only supplies listings.
-      found.some(({ removal, owner }) => removal === id && hasFilesPerUser(policy) === (owner !== null)),
+      found.some(({ removal, owner }) => removal === id && sharingOf(policy).hasFilesPerUser === (owner !== null)),
     )
     .map(({ name }) => ({
       kind: 'files',

@@ -8,8 +8,8 @@ import { OperatingError } from '../../model/operating-error.ts'
 import { systemContext, type RequestContext } from '../../model/identity/principal.ts'
 import type { ReplicaIndex } from '../../model/server/replica-table.ts'
 import type { ServerPolicy } from '../../model/server/server-policy.ts'
-import { hasFilesPerUser } from '../../model/server/step-directory.ts'
 import { hasSharedVolume, hasUserVolumes } from '../../model/server/volume.ts'
+import { sharingOf } from '../../model/server/sharing.ts'
 import type { OperationContext, View } from '../../operations/operation.ts'
 import { pageOf } from '../../operations/paging.ts'
 import { quoted } from '../../operations/validation.ts'
@@ -215,9 +215,14 @@ function knownAdmins({ current: policy }: PolicyStore, request: RequestContext):
 
 function storageOf(policy: ServerPolicy): boolean[] {
   const { sandbox, package: code, volume } = policy
-  return [hasFilesPerUser(policy), hasUserVolumes(policy), hasSharedVolume(policy), volume?.home, sandbox, code].map(
-    Boolean,
-  )
+  return [
+    sharingOf(policy).hasFilesPerUser,
+    hasUserVolumes(policy),
+    hasSharedVolume(policy),
+    volume?.home,
+    sandbox,
+    code,
+  ].map(Boolean)
 }
 
 /**

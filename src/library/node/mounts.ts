@@ -4,6 +4,7 @@ import type { LinkSource } from '../../mcp/upstream/connection/link.ts'
 import type { ConfiguredServer } from '../../model/server/configured-server.ts'
 import type { ServerName } from '../../model/ids.ts'
 import type { Offer } from '../../model/server/offer.ts'
+import { sharingOf } from '../../model/server/sharing.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { NodeParts } from '../../node/parts.ts'
 import { isObject } from '../../std/is-object.ts'
@@ -97,7 +98,7 @@ export class Mounts {
     })
     if (registry.own(server.name) !== undefined || registry.entries.get(server.name)?.source === 'api')
       throw new OperatingError('conflict', `server "${name}" already exists; unmount it or choose another name`)
-    if (server.isolation !== 'shared' && isSdkServer(target))
+    if (!sharingOf(server).hasOneConnection && isSdkServer(target))
       throw new OperatingError(
         'bad-request',
         `server "${name}": isolation "${server.isolation}" needs a function that creates the server`,

@@ -9,9 +9,9 @@ import type { ServerRoute } from '../routing/router.ts'
 import type { View } from '../routing/view.ts'
 import { jsonMember, mayContain } from '../../std/json/json-text.ts'
 import type { NodeId, ServerName, SessionId } from '../../model/ids.ts'
-import { isIsolated, type Isolation } from '../../model/server/isolation.ts'
 import { isListingPing, type Call, type Outcome } from './call.ts'
 import { isLeaseMethod } from '../protocol/events.ts'
+import { isIsolated, isolatesAnySession, isolatesEverySession, type Isolation } from '../../model/server/sharing.ts'
 
 /** Why a call belongs on a particular replica. */
 export type CallAffinity = Affinity & {
@@ -46,8 +46,8 @@ export type AffinityPorts = {
   readonly principals: Pins<string>
 }
 
-/** How a server's calls are kept together: the affinity in force, and the configured isolation. */
-export type Stickiness = Pick<ServerRoute, 'affinity' | 'isolation' | 'followsCredential'>
+/** How a server's calls are kept together: the affinity in force, and who shares a process. */
+export type Stickiness = Pick<ServerRoute, 'affinity' | 'sharing' | 'followsCredential'>
 
 /** Returns null if any replica will do. */
 export function affinityOf(call: Call, route: Stickiness, ports: AffinityPorts): CallAffinity | null {
@@ -56,12 +56,12 @@ export function affinityOf(call: Call, route: Stickiness, ports: AffinityPorts):
   const principal = followsPrincipal ? principalAffinity(call, ports) : null
   if (origin === null) return principal
   const isolation = isolationFor(server, () => ports.sessions.asks(origin.session), ports)
-  const isOnConnection = isolation === 'session' || isBound(call)
+  const isOnConnection = isolatesEverySession(isolation) || isBound(call)
   const keepsState = isOnConnection || route.affinity !== 'none'
   if (!keepsState && isolation === null) return null
   const session = { id: origin.session, pin: ports.sessions.pinOf(origin.session, server) }
   // A session follows its user's pin, unless moving there would lose the state of the session's own connection.
-  const staysApart = isOnConnection && route.isolation !== 'principal' && session.pin !== principal?.pin
+  const staysApart = isOnConnection && !route.sharing.keepsUserState && session.pin !== principal?.pin
   if (principal === null || (staysApart && isServing(server, session.pin, ports))) {
     const apartFrom = isServing(server, principal?.pin, ports) ? principal?.pin : undefined
     return {
@@ -76,7 +76,7 @@ export function affinityOf(call: Call, route: Stickiness, ports: AffinityPorts):
       distances: ports.sessions.distancesOf(session.id, server),
     }
   }
-  const pin = principal.pin ?? (route.isolation === 'principal' ? undefined : session.pin)
+  const pin = principal.pin ?? (route.sharing.keepsUserState ? undefined : session.pin)
   return { ...principal, pin, isOnConnection, session }
 }
 
@@ -156,8 +156,8 @@ function hasOwnConnection(
   route: Stickiness,
   ports: Pick<AffinityPorts, 'view'>,
 ): boolean {
-  const { affinity, isolation } = route
-  if (isolation === 'session')
+  const { affinity, sharing } = route
+  if (sharing.keepsSessionState)
     return client !== undefined || !!context?.principal || context?.workflow?.hasOwnSession === true
   // A stateless client of a URL may be served without a session.
   if (context?.principal && (client === undefined || affinity === 'auto') && route.followsCredential) return true
@@ -198,7 +198,7 @@ function isolationFor(
 ): Isolation | null {
   let asks: boolean | null = null
   for (const { isolation } of view.replicasOf(server)) {
-    if (isolation === 'shared') continue
+    if (!isolatesAnySession(isolation)) continue
     asks ??= isAsking()
     if (isIsolated(isolation, { asks })) return isolation
   }

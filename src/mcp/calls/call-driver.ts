@@ -32,6 +32,7 @@ import { silentPeerError, type PeerWaitEnd } from './peer-responsiveness.ts'
 import { passPinOn, unroutedOutcome, type PinOptions, type PinWaitEnd, type PinWaits } from './pinned-node.ts'
 import type { Delivery } from './stages.ts'
 import type { WaitingCalls } from './waiting-calls.ts'
+import { defaultRoutingPolicy } from '../../model/server/routing-policy.ts'
 
 /** What dispatch needs to reach a replica on this node or another. */
 export type DispatchOptions = PinOptions & {
@@ -323,6 +324,6 @@ function stoppedError(): OperatingError {
   return new OperatingError('stopped', 'this node is stopping', { retry: 'elsewhere' })
 }
 
-const noAffinity = { affinity: 'none', isolation: 'auto', followsCredential: false } as const
+const noAffinity = { affinity: 'none', sharing: defaultRoutingPolicy.sharing, followsCredential: false } as const
 /** The outcome that is counted for an attempt that throws. */
 const abandoned: Outcome = { kind: 'cancelled' }

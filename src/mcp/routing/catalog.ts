@@ -6,7 +6,6 @@ import { assert } from '../../std/assert.ts'
 import type { GroupDefinition } from '../../model/server/group.ts'
 import { compareIds } from '../../model/ids.ts'
 import type { NodeId, ServerName } from '../../model/ids.ts'
-import type { Isolation } from '../../model/server/isolation.ts'
 import type { Naming } from '../../model/server/naming.ts'
 import { serverCapabilities, sharedCapabilities } from './capabilities.ts'
 import type { Capabilities } from './capabilities.ts'
@@ -20,6 +19,7 @@ import type { ListingContents, ListingFault } from './listing-contents.ts'
 import type { Collision, PublicLists, ListingSource } from './public-lists.ts'
 import type { ReservedNames } from './reserved-names.ts'
 import type { ToolChoice } from '../../model/server/tool-choice.ts'
+import type { Isolation } from '../../model/server/sharing.ts'
 
 /**
  * The catalog holds the tools, prompts and resources that the cluster serves at `/mcp`, `/mcp/group/{group}` and

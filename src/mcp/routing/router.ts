@@ -3,6 +3,7 @@ import type { NodeId, ServerName } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Amounts, RoutingPolicy } from '../../model/server/routing-policy.ts'
 import { acceptsCalls, causeOf, refusalOf, type Replica } from '../../model/server/replica.ts'
+import { isolatesEverySession, type Sharing } from '../../model/server/sharing.ts'
 import type { Random } from '../../std/random.ts'
 import type { BreakerState } from './breaker.ts'
 import { breakerOpenError, noReplicaError, preferredNode, type Affinity } from './choose.ts'
@@ -167,7 +168,9 @@ export class ServerRoute {
     const { policy } = this
     if (!policy.mayFollowCredential || !this.#hasWritingTools) return false
     if (policy.isStdio) return true
-    const hasSessions = this.#options.view.replicasOf(this.#server).some(({ isolation }) => isolation === 'session')
+    const hasSessions = this.#options.view
+      .replicasOf(this.#server)
+      .some(({ isolation }) => isolatesEverySession(isolation))
     return hasSessions && this.preference !== 'none'
   }
 
@@ -179,8 +182,8 @@ export class ServerRoute {
     return this.#writes.isTrue
   }
 
-  get isolation(): RoutingPolicy['isolation'] {
-    return this.policy.isolation
+  get sharing(): Sharing {
+    return this.policy.sharing
   }
 
   /** A strategy that the user has set, even `round_robin`, is followed whatever the distances are. */

@@ -8,7 +8,7 @@ import type { OAuthSettings } from './oauth-settings.ts'
 import type { PackageSettings } from './package.ts'
 import type { SandboxBounds, SandboxSettings } from './sandbox.ts'
 import type { TlsSettings } from './server-tls.ts'
-import { hasSharedVolume, type VolumeSettings } from './volume.ts'
+import type { VolumeSettings } from './volume.ts'
 import type { ApiSettings } from './http-api.ts'
 
 /** A validated `mcpServers` entry with its variables expanded and every default applied. */
@@ -160,15 +160,6 @@ export type LostStatePolicy = (typeof lostStatePolicies)[number]
 
 export const userPlacements = ['replicas', 'spread'] as const
 export type UserPlacement = (typeof userPlacements)[number]
-
-/**
- * Whether `placement.users: spread` takes effect. It needs a process for each user, and a server that may run more than
- * once.
- */
-export function spreadsUsers(server: Pick<ConfiguredServer, 'isolation' | 'placement' | 'volume'>): boolean {
-  const { isolation, placement } = server
-  return placement.users === 'spread' && isolation === 'principal' && !placement.exclusive && !hasSharedVolume(server)
-}
 
 export type PlacementPolicy = {
   /** Null runs a replica on every eligible node. */

@@ -3,7 +3,10 @@
  * deletion that way, and skip the question if their client cannot answer. This file says which definitions let a server
  * ask. `mcp/upstream/server/shared-questions.ts` decides who gets the question of a shared server.
  */
-import { hasOneConnection, isExternal, type Definition } from './sharing.ts'
+import type { ConfiguredServer } from './configured-server.ts'
+import { isExternal, sharingOf, type Entry } from './sharing.ts'
+
+type Definition = Entry & Pick<ConfiguredServer, 'questions'>
 
 export function isQuestion(method: string): boolean {
   return method === 'elicitation/create' || method === 'sampling/createMessage'
@@ -11,7 +14,7 @@ export function isQuestion(method: string): boolean {
 
 /** Whether all callers use one connection, which is told that its client can answer. */
 export function asksOnOneConnection(server: Definition): boolean {
-  return server.questions !== false && hasOneConnection(server) && isExternal(server)
+  return server.questions !== false && sharingOf(server).hasOneConnection && isExternal(server)
 }
 
 /**
@@ -19,7 +22,7 @@ export function asksOnOneConnection(server: Definition): boolean {
  * any other isolation than `auto`, the catalog itself has those tools.
  */
 export function listsForAnsweringClients(server: Definition): boolean {
-  return server.questions === true && server.isolation === 'auto' && isExternal(server) && !hasOneConnection(server)
+  return server.questions === true && sharingOf(server).isInferred && isExternal(server)
 }
 
 /** The `details.limit` of a call that was running when a shared server's question was dismissed. It is never repeated. */

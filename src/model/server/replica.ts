@@ -1,6 +1,6 @@
 import type { NodeId, ServerName } from '../ids.ts'
-import type { Isolation } from './isolation.ts'
 import type { Offer } from './offer.ts'
+import type { Isolation } from './sharing.ts'
 
 /** One replica of a server, as its node last published it. The status is `failed` while that node is down. */
 export type Replica = {

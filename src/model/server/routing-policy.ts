@@ -1,21 +1,16 @@
 import type { ApiSettings } from './http-api.ts'
-import {
-  spreadsUsers,
-  type Affinity,
-  type BalancingStrategy,
-  type ConfiguredServer,
-  type ToolPolicy,
-} from './configured-server.ts'
-import { isPersonal } from './credential-references.ts'
+import type { Affinity, BalancingStrategy, ConfiguredServer, ToolPolicy } from './configured-server.ts'
 import type { ServerName } from '../ids.ts'
 import type { PolicyLookup, ServerPolicy } from './server-policy.ts'
-import { separatesCredentials, transportOf } from './sharing.ts'
+import { sharingOf, spreadsUsers, type Sharing } from './sharing.ts'
 
 /** The part of a server's policy that every call consults. */
 export type RoutingPolicy = Pick<
   ConfiguredServer,
   'timeoutMs' | 'loadBalancing' | 'circuitBreaker' | 'retry' | 'concurrencyMax' | 'queueMax' | 'isolation'
 > & {
+  /** As far as the entry alone tells. */
+  readonly sharing: Sharing
   /** Keyed by the server's own tool names. */
   readonly tools: ReadonlyMap<string, ToolPolicy>
   /** The executing node balances over `endpoints`, each of which has its own breaker. */
@@ -68,10 +63,13 @@ export const defaultRoutingPolicy: RoutingPolicy = {
   isStdio: false,
   fallback: [],
   isolation: 'auto',
+  sharing: sharingOf({ isolation: 'auto', transport: 'http' }),
 }
 
 export function routingPolicyOf(server: ServerPolicy | ConfiguredServer): RoutingPolicy {
   const { timeoutMs, loadBalancing, circuitBreaker, retry, concurrencyMax, queueMax } = server
+  const sharing = sharingOf(server)
+  const isStdio = sharing.transport === 'stdio'
   return {
     timeoutMs,
     loadBalancing,
@@ -88,28 +86,26 @@ export function routingPolicyOf(server: ServerPolicy | ConfiguredServer): Routin
     leaseMs: server.placement.exclusive ? server.placement.leaseMs : 0,
     affinity: effectiveAffinity(server),
     mayFollowCredential:
-      separatesCredentials(server, { hasSessions: true }) &&
+      sharingOf(server, 'sessions').separatesCredentials &&
       (server.affinity ?? 'auto') === 'auto' &&
       server.hasOwnBalancing !== true,
     spreadsUsers: spreadsUsers(server),
-    isStdio: isStdio(server),
-    sharesProcess: isStdio(server) && ['auto', 'shared'].includes(server.isolation) && !isPersonal(server),
+    isStdio,
+    sharesProcess: isStdio && (sharing.isInferred || sharing.hasOneConnection) && !sharing.isPersonal,
     fallback: (server.fallback ?? []) as readonly ServerName[],
     isolation: server.isolation,
+    sharing,
   }
 }
 
 /** A principal that has a process of its own stays with it. */
 export function effectiveAffinity(server: ServerPolicy | ConfiguredServer): Affinity {
-  if (server.isolation === 'principal') return 'principal'
+  const { keepsUserState, transport, isPersonal } = sharingOf(server)
+  if (keepsUserState) return 'principal'
   const affinity = server.affinity ?? 'auto'
   if (affinity !== 'auto') return affinity
-  if (!isStdio(server) || server.hasOwnBalancing === true) return 'none'
-  return isPersonal(server) ? 'principal' : 'auto'
-}
-
-function isStdio(server: ServerPolicy | ConfiguredServer): boolean {
-  return transportOf(server) === 'stdio'
+  if (transport !== 'stdio' || server.hasOwnBalancing === true) return 'none'
+  return isPersonal ? 'principal' : 'auto'
 }
 
 /** The balancing of a server, given its own setting and that of `orchestration`. */

@@ -1,5 +1,5 @@
 import type { ConfiguredServer } from './configured-server.ts'
-import { isPersonal } from './credential-references.ts'
+import { sharingOf, type Entry } from './sharing.ts'
 
 /**
  * The directory that holds one subdirectory for each workflow step of a server. A sandbox lets the server write to it.
@@ -12,13 +12,6 @@ export function stepsDirectory(dataDir: string, server: string, account?: string
 /**
  * Whether each principal's process has its own home and step files. A process without a sandbox sees all files anyway.
  */
-export function hasSandboxPerPrincipal(server: Pick<ConfiguredServer, 'sandbox' | 'credentials'> & Isolated): boolean {
-  return Boolean(server.sandbox) && hasFilesPerUser(server)
+export function hasSandboxPerPrincipal(server: Entry & Pick<ConfiguredServer, 'sandbox'>): boolean {
+  return Boolean(server.sandbox) && sharingOf(server).hasFilesPerUser
 }
-
-/** Whether each principal has its own processes, and so its own copy of the server's package. */
-export function hasFilesPerUser(server: Pick<ConfiguredServer, 'credentials'> & Isolated): boolean {
-  return server.isolation === 'principal' || isPersonal(server)
-}
-
-type Isolated = { readonly isolation: string }

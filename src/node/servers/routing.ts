@@ -5,6 +5,7 @@ import { hasUserVolumes } from '../../model/server/volume.ts'
 import type { ServerName } from '../../model/ids.ts'
 import { routingPolicies } from '../../model/server/routing-policy.ts'
 import { callsOtherHost } from '../../model/server/other-host.ts'
+import { sharingOf } from '../../model/server/sharing.ts'
 import { distancesToRecord } from '../../features/clients/sessions/distances.ts'
 import { gossipedAmounts } from '../../features/cluster/node-reports/capacity.ts'
 import { drainingKey } from '../../features/cluster/drain/draining-members.ts'
@@ -70,9 +71,11 @@ export function wireRouting(
     draining: (other) => (other === node ? draining.phase !== 'serving' : drainingMembers.has(other)),
     closed: (other) => (other === node ? !draining.acceptsCalls : drainingMembers.isClosed(other)),
     servesSessions: (other) => (other === node ? draining.servesSessions : drainingMembers.servesSessions(other)),
-    keepsUsers: (server, other) =>
-      (other === node ? draining.keepsUsers : drainingMembers.keepsUsers(other)) &&
-      servers.policyOf(server)?.isolation === 'principal',
+    keepsUsers(server, other) {
+      if (!(other === node ? draining.keepsUsers : drainingMembers.keepsUsers(other))) return false
+      const policy = servers.policyOf(server)
+      return policy !== undefined && sharingOf(policy).keepsUserState
+    },
     leaving: servers.isLeaving,
     cannotStore: (server, other) =>
       hasUserVolumes(servers.policyOf(server)) && parts.selfChecks.isFailing(other, 'disk'),

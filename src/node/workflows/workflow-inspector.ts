@@ -1,6 +1,7 @@
 import { credentialsState } from '../../features/security/credentials/state.ts'
 import { makeInspector, type Inspector } from '../../features/workflows/service/inspector.ts'
 import { isWorkflowServer } from '../../model/server/builtin-server.ts'
+import { sharingOf } from '../../model/server/sharing.ts'
 import { toJsonText } from '../../std/json/json-text.ts'
 import type { Parts } from '../parts.ts'
 
@@ -21,7 +22,10 @@ export function wireInspector(
     servers: () => servers.registry.entries,
     replicasOf: (server) => [...(servers.replicas().get(server)?.values() ?? [])],
     isUnlisted: (server, caller) => parts.listingLoader.isUnlisted(server, caller),
-    hasSessions: (server) => servers.policyOf(server)?.isolation === 'session',
+    hasSessions(server) {
+      const policy = servers.policyOf(server)
+      return policy !== undefined && sharingOf(policy).keepsSessionState
+    },
     isWorkflowServer: (server) => isWorkflowServer(server, servers.policyOf(server)),
     hasModel: () => parts.model !== undefined || parts.settings.local.get('llm').value.baseUrl !== null,
     needsLogin(server) {

@@ -49,7 +49,7 @@ export const questionMutants: readonly Mutant[] = [
   {
     name: 'credentials-share-a-process',
     what: 'under isolation: auto, the callers that cannot answer share one process',
-    file: `${upstream}/server/server-upstreams.ts`,
+    file: `${upstream}/server/owners.ts`,
     search: 'credentialOwner(callerKeyOf(context), version)',
     replace: "credentialOwner('everybody', version)",
     within: { clusterSeeds: 100, with: 'isolation=auto' },

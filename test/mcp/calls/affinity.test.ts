@@ -10,6 +10,7 @@ import { asJsonText } from '../../../src/std/json/json-text.ts'
 import type { CallId, NodeId, ServerName, SessionId } from '../../../src/model/ids.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 import { defaultRoutingPolicy, type RoutingPolicy } from '../../../src/model/server/routing-policy.ts'
+import { sharingOf } from '../../../src/model/server/sharing.ts'
 import { indexed, member, replica } from '../routing/replicas.ts'
 import { WaitingCalls } from '../../../src/mcp/calls/waiting-calls.ts'
 
@@ -449,7 +450,11 @@ describe('spread users', () => {
     const evicted = []
     const made = cluster('session', {
       on: Object.keys(running),
-      policy: { spreadsUsers: true, affinity: 'principal', isolation: 'principal' },
+      policy: {
+        spreadsUsers: true,
+        affinity: 'principal',
+        sharing: sharingOf({ isolation: 'principal', transport: 'stdio' }),
+      },
       performing(node, { context, skipsEviction }) {
         const [here, user] = [running[node], context.principal.id]
         if (here.includes(user)) return done

@@ -5,7 +5,8 @@ import { Admission } from '../../../src/mcp/calls/admission.ts'
 import { Dispatch } from '../../../src/mcp/calls/dispatch.ts'
 import { headroomOf } from '../../../src/mcp/routing/headroom.ts'
 import { View } from '../../../src/mcp/routing/view.ts'
-import { isolationOf } from '../../../src/mcp/upstream/server/isolation-of.ts'
+import { handshakeOf } from '../../../src/mcp/upstream/connection/handshake.ts'
+import { sharingOf } from '../../../src/model/server/sharing.ts'
 import { oversized } from '../../../src/mcp/upstream/connection/unanswered.ts'
 import { sessionEndedError } from '../../../src/mcp/calls/session-end.ts'
 import { balancingStrategies } from '../../../src/model/server/configured-server.ts'
@@ -268,7 +269,8 @@ describe('breakers', () => {
 
 it('keeps a session on a server with tasks under isolation auto, despite a full queue or an open breaker', async () => {
   const shown = { initialize: '{"capabilities":{"tasks":{}}}', hasSession: false }
-  const world = simulate({ isolation: isolationOf({ isolation: 'auto', link: { kind: 'stdio' } }, shown) })
+  const { isolation } = sharingOf({ isolation: 'auto', transport: 'stdio' }, handshakeOf(shown))
+  const world = simulate({ isolation })
   const full = { kind: 'rejected', error: new OperatingError('overloaded', 'full', { details: { limit: 'queue' } }) }
   world.pin = 'a'
   for (const outcome of [full, unknown]) {

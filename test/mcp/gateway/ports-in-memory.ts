@@ -10,9 +10,9 @@ import type {
 import type { ClusterSessions } from '../../../src/mcp/gateway/shared/sessions-port.ts'
 import type { SessionOpening, SessionRecord, Subscription } from '../../../src/model/client-session.ts'
 import type { NodeId, SessionId } from '../../../src/model/ids.ts'
-import { acceptsServerRequests } from '../../../src/model/server/isolation.ts'
 import type { LogLevel } from '../../../src/model/log-level.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
+import { acceptsServerRequests } from '../../../src/model/server/sharing.ts'
 
 /** In-memory session records. Several gateways can share them, like the nodes of a cluster. */
 export class SessionsInMemory implements ClusterSessions {

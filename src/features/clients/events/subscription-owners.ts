@@ -14,7 +14,7 @@
 import { credentialKeyOf, type RevocationListener } from '../../../model/identity/caller.ts'
 import { callerHeaders } from '../../../model/identity/caller-headers.ts'
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
-import { isPersonal } from '../../../model/server/credential-references.ts'
+import { sharingOf } from '../../../model/server/sharing.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
@@ -200,8 +200,9 @@ export class SubscriptionOwners {
 
 /** `identityHeaders` do not count: the official SDK ignores them unless the server is written to read them. */
 function tellsCallersApart(server: ConfiguredServer, { forwardedHeaders }: Call): boolean {
-  if (isPersonal(server)) return true
-  if (server.link.kind === 'stdio') return server.isolation === 'principal' || server.isolation === 'session'
+  const sharing = sharingOf(server)
+  if (sharing.isPersonal) return true
+  if (sharing.transport === 'stdio') return sharing.keepsUserState || sharing.keepsSessionState
   return callerHeaders(server, null, forwardedHeaders)?.['authorization'] !== undefined
 }
 

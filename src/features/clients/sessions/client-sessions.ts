@@ -2,7 +2,6 @@ import type { Clock, Timer } from '../../../std/clock.ts'
 import { jsonMembers } from '../../../std/json/json-text.ts'
 import { isSessionId } from '../../../model/ids.ts'
 import type { NodeId, ServerName, SessionId } from '../../../model/ids.ts'
-import { acceptsServerRequests } from '../../../model/server/isolation.ts'
 import type { LogLevel } from '../../../model/log-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ErrorCode } from '../../../model/operating-error.ts'
@@ -20,6 +19,7 @@ import { SessionTouches } from './touches.ts'
 import type { RequestContext } from '../../../model/identity/principal.ts'
 import { quotaOwnerOf } from '../../../model/identity/caller.ts'
 import type { SessionShares } from './session-shares.ts'
+import { acceptsServerRequests } from '../../../model/server/sharing.ts'
 
 /**
  * The replicated records of client sessions. Reads use this node's state, and changes are proposed as commands. Every

@@ -18,9 +18,8 @@ import { forwardedNames } from '../../../model/identity/caller-headers.ts'
 import { callerKeys } from '../../../model/identity/caller.ts'
 import { isPersonal } from '../../../model/server/credential-references.ts'
 import type { CallId, NodeId, ServerName, SessionId } from '../../../model/ids.ts'
-import { acceptsServerRequests, isIsolated } from '../../../model/server/isolation.ts'
 import { listsForAnsweringClients } from '../../../model/server/questions.ts'
-import { separatesCredentials } from '../../../model/server/sharing.ts'
+import { acceptsServerRequests, handshakeShownBy, isIsolated, sharingOf } from '../../../model/server/sharing.ts'
 import type { Offer } from '../../../model/server/offer.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/identity/principal.ts'
@@ -115,13 +114,12 @@ export class OwnListings implements OwnListingsPort {
   #holderOf({ server, isolations }: ServerCatalog, context: Viewing, asks: boolean): NodeId | undefined {
     const { sessions, principals, policyOf } = this.#options
     const policy = policyOf(server)
-    const hasSessions = isolations.includes('session')
-    const isOfCredential = !!context.principal && policy !== undefined && separatesCredentials(policy, { hasSessions })
+    const sharing = policy && sharingOf(policy, handshakeShownBy(isolations))
+    const isOfCredential = !!context.principal && sharing?.separatesCredentials === true
     if (!isOfCredential && !isolations.some((each) => isIsolated(each, { asks }))) return undefined
     const client = context[clientKey]
-    const isolation = policy?.isolation
-    if (typeof client === 'string' && isolation !== 'principal') return sessions.pinOf(client, server)
-    if (client === undefined && isolation === 'auto' && !isOfCredential) return undefined
+    if (typeof client === 'string' && !sharing?.keepsUserState) return sessions.pinOf(client, server)
+    if (client === undefined && sharing?.isInferred && !isOfCredential) return undefined
     return principals.pinOf(callerKeys.affinity(context) ?? '', server)
   }
 

@@ -17,6 +17,7 @@ import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { effectiveAffinity } from '../../../model/server/routing-policy.ts'
 import { hasUserVolumes } from '../../../model/server/volume.ts'
+import { sharingOf } from '../../../model/server/sharing.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import { notHere } from '../../../replica/calls.ts'
 import type { LocalReplicas } from '../../../replica/local-replicas.ts'
@@ -116,7 +117,7 @@ export function reachOtherNodes(options: OtherNodesOptions): OtherNodes {
     routeOf(server, { key, context, owner, isAtWork }, endsSessions) {
       const definition = replicas.definition(server)
       // A node that stops may be back before an idle user's next call, with that user's files.
-      if (isStopping() && !(isAtWork && definition?.isolation === 'principal')) return null
+      if (isStopping() && !(isAtWork && definition && sharingOf(definition).keepsUserState)) return null
       const followsPrincipal = definition !== undefined && effectiveAffinity(definition) === 'principal'
       // A session keeps its replica for as long as it lasts, but neither a drain nor an update waits for ever.
       const isMovable =

@@ -4,7 +4,6 @@ import path from 'node:path'
 import { writingToolsOf } from '../../../mcp/routing/writing-tools.ts'
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import { ownDirectoryPrefix } from '../../../model/server/package.ts'
-import { isPersonal } from '../../../model/server/credential-references.ts'
 import { isWithin } from '../../../model/server/sandbox.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { hasUserVolumes, unusedVolume, volumeReference, volumeVariable } from '../../../model/server/volume.ts'
@@ -13,6 +12,7 @@ import { readFilesBesideCode, readUnstoredCode, type UnstoredCode } from '../pac
 import { asNull } from './diagnostics.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { ReplicaIndex } from '../../../model/server/replica-table.ts'
+import { sharingOf } from '../../../model/server/sharing.ts'
 import { CallEvidence } from '../volumes/call-evidence.ts'
 import type { findStrayFiles } from '../volumes/stray-files.ts'
 import { readLeftFiles, type LeftFiles } from '../volumes/per-user/left-files.ts'
@@ -40,7 +40,7 @@ export async function dataWarnings(
   nodes: readonly NodeId[],
 ): Promise<string[]> {
   const { policy, update, rollout } = parts.registry.entries.get(server) ?? {}
-  const hasUsers = policy?.isolation === 'principal'
+  const hasUsers = policy !== undefined && sharingOf(policy).keepsUserState
   const asked = nodes.slice(0, hasUsers ? userNodesAskedMax : nodesAskedMax)
   // The answer to an update comes before the node has the new limit. The end of the update reports what still holds.
   const isLimitChanging = update !== undefined && update.previous.policy.volume?.bytesMax !== policy?.volume?.bytesMax
@@ -115,7 +115,7 @@ export async function askForData(
   const stored = isOfUsers ? userVolumesView(userVolumes, server, policy) : volumes.get(server)
   const isVolumeUsed = Boolean(policy.volume) && (stored?.entries ?? 0) > 0
   // One volume for a server that keeps its users apart would show each of them the others' data.
-  const isPerUser = ['principal', 'session'].includes(policy.isolation)
+  const isPerUser = sharingOf(policy).keepsUserState || sharingOf(policy).keepsSessionState
   const change =
     source === 'file'
       ? `set "volume" in its entry`
@@ -176,7 +176,7 @@ export function serveStrayFiles(parts: LocalFileParts): void {
       words: [...link.args, ...Object.values(link.env)],
       dataDir,
       ignoresOldFiles: isVolumeUsed,
-      isPrivate: ['principal', 'session'].includes(server.isolation) || isPersonal(server),
+      isPrivate: sharingOf(server).hasFilesPerUser || sharingOf(server).keepsSessionState,
       volume: settings ? link.env[volumeVariable] : undefined,
       // The node's own process serves no user, and `left-files.ts` searches the homes that volumes have replaced.
       homes: hasUserVolumes(server) ? (settings?.home ? 'none' : 'callers') : undefined,

@@ -1,8 +1,8 @@
-import { spreadsUsers } from '../../../model/server/configured-server.ts'
 import pLimit from 'p-limit'
 import { isPersonal } from '../../../model/server/credential-references.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { hasUserVolumes } from '../../../model/server/volume.ts'
+import { sharingOf, spreadsUsers } from '../../../model/server/sharing.ts'
 import { firstBatch } from '../../../state/reconcile-loop.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Clock } from '../../../std/clock.ts'
@@ -100,7 +100,7 @@ export class ServerDrains {
     const mayKeepState =
       policy.lostState === 'notify' || hasUserVolumes(policy)
         ? usersWithState(server, node) > 0
-        : policy.isolation === 'auto' && !policy.volume && holdsState(entry, replicas().get(server)?.values() ?? [])
+        : !sharingOf(policy).isDeclared && !policy.volume && holdsState(entry, replicas().get(server)?.values() ?? [])
     return [
       isPersonal(policy)
         ? "; it starts only with a user's account, so the drain cannot verify that it works there"
@@ -115,7 +115,7 @@ export class ServerDrains {
   #lossOfUsers(server: string, node: string): string | null {
     const policy = this.#parts.registry.entries.get(server)?.policy
     const isStateful =
-      policy?.transport === 'stdio' && policy.isolation === 'principal' && policy.lostState !== 'notify'
+      policy?.transport === 'stdio' && sharingOf(policy).keepsUserState && policy.lostState !== 'notify'
     const count = isStateful && !hasUserVolumes(policy) ? this.#parts.usersWithState(server, node) : 0
     if (count === 0) return null
     return `it keeps state for each user, and the state of ${counted(count, 'user')} on ${node} would not move to another node; if that state is in files, update it with --user-volumes, and if it keeps none, update it with --stateless`

@@ -7,6 +7,7 @@ import type { NodeId, ServerName } from '../../../model/ids.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { namesInWords } from '../../../std/text/short-list.ts'
 import { unusedVolume } from '../../../model/server/volume.ts'
+import { sharingOf } from '../../../model/server/sharing.ts'
 import { dataWarning, inHostFolder, type DataWarningParts } from './data-warnings.ts'
 
 /** The pause is 100 times as long as the last search, within these bounds. */
@@ -46,9 +47,11 @@ export class StrayWatch {
 
   #isWatched(server: ServerName): boolean {
     const { registry, replicas } = this.#parts
-    const { transport, volume, isolation } = registry.entries.get(server)?.policy ?? {}
+    const policy = registry.entries.get(server)?.policy
+    if (policy?.transport !== 'stdio') return false
+    const { isDeclared, hasOneConnection } = sharingOf(policy)
     // A shared process without a volume was declared stateless.
-    const keepsFiles = transport === 'stdio' && (Boolean(volume) || isolation !== 'shared')
+    const keepsFiles = Boolean(policy.volume) || !(isDeclared && hasOneConnection)
     return keepsFiles && replicas().get(server)?.has(this.#node) === true
   }
 

@@ -3,6 +3,7 @@
  */
 import type { ServerPolicy } from '../../../model/server/server-policy.ts'
 import { hasUserVolumes } from '../../../model/server/volume.ts'
+import { sharingOf, type Entry } from '../../../model/server/sharing.ts'
 import type { VolumeRecord } from '../volumes/state.ts'
 import { userVolumesView, type UserVolumeTable } from '../volumes/per-user/views.ts'
 import { sizeText } from '../../../std/text/bytes.ts'
@@ -13,7 +14,7 @@ export type StoredVolumes = {
   readonly userVolumes: UserVolumeTable
 }
 
-type Definition = Pick<ServerPolicy, 'name' | 'volume' | 'sandbox' | 'isolation' | 'package'>
+type Definition = Pick<ServerPolicy, 'name' | 'volume' | 'sandbox' | 'package'> & Entry
 type NextDefinition = Definition & { readonly hasOtherSecrets: boolean; readonly hasAuthentication: boolean }
 
 export function volumeWarnings(stored: StoredVolumes, server: Definition, hasAuthentication: boolean): string[] {
@@ -58,7 +59,7 @@ function turningOn({ userVolumes }: StoredVolumes, before: Definition, after: Ne
 
 /** The rules are in `volumes/per-user/earlier-files.ts`. */
 function startOf(before: Definition, after: NextDefinition): string {
-  if (before.isolation !== 'principal' || !after.hasAuthentication)
+  if (!sharingOf(before).keepsUserState || !after.hasAuthentication)
     return 'starts empty, because the files that the server has saved so far belong to no single user; they stay where they are'
   if (after.hasOtherSecrets)
     return "starts empty, because this version sees other secrets than the one that saved the users' files; to keep those files, change the secrets in a later update"

@@ -1,4 +1,3 @@
-import { spreadsUsers } from '../../../model/server/configured-server.ts'
 import path from 'node:path'
 import { unrelayedCapabilities } from '../../../mcp/routing/capabilities.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
@@ -12,7 +11,7 @@ import { guessWarnings } from '../../../model/secrets.ts'
 import type { Replica } from '../../../model/server/replica.ts'
 import { effectiveAffinity } from '../../../model/server/routing-policy.ts'
 import { cannotAskNote } from '../../../model/server/questions.ts'
-import { separatesCredentials } from '../../../model/server/sharing.ts'
+import { sharingOf, spreadsUsers } from '../../../model/server/sharing.ts'
 import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { jsonAt } from '../../../std/json/json-text.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
@@ -112,7 +111,7 @@ export function limitedSandboxes(
 /** For a cluster with authentication whose upgrade is not complete. */
 export function sharedProcess(entry: RegistryEntry, featureLevel: number): string[] {
   const { policy } = entry.update?.next ?? entry
-  if (featureLevel >= levelOf.separateUsers || !separatesCredentials(policy, { hasSessions: false })) return []
+  if (featureLevel >= levelOf.separateUsers || !sharingOf(policy).separatesCredentials) return []
   return [
     `users share one process until the cluster is at feature level ${levelOf.separateUsers}, so each can see what the server keeps for the others; finish the upgrade, or set isolation to principal`,
   ]

@@ -20,6 +20,7 @@ import { describeError, OperatingError } from '../../../model/operating-error.ts
 import { withPackageDirectory } from '../../../model/server/package.ts'
 import { isUvRun } from '../../../model/server/project-command.ts'
 import { hasUserVolumes, volumeVariable } from '../../../model/server/volume.ts'
+import { sharingOf } from '../../../model/server/sharing.ts'
 import { assert } from '../../../std/assert.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { baseAccount, contentKeyOf, isBase, linkedIn, notesOf, writeNotes, type Archive, type Copy } from './copies.ts'
@@ -157,7 +158,7 @@ export async function prepareLaunch(
    * `isolation: principal` promises. A whole copy that exists stays in use.
    */
   const baseOf = async (account: Account, held: readonly Part[]): Promise<Account> => {
-    if (account === undefined || !given.sandbox || given.isolation !== 'principal') return undefined
+    if (account === undefined || !given.sandbox || !sharingOf(given).keepsUserState) return undefined
     if (fs.existsSync(directoryOf(account))) {
       if (!notesOf(directoryOf(account)).isLayer) return undefined
     } else {

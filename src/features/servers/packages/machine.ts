@@ -38,7 +38,7 @@ import {
 } from './views.ts'
 import { copyIdsOf, referencesIn, type PackageUse, type Want } from './wants.ts'
 import { SavedLayers } from './saved-layers.ts'
-import { hasFilesPerUser } from '../../../model/server/step-directory.ts'
+import { sharingOf } from '../../../model/server/sharing.ts'
 
 export type MachinePorts = ProcessPorts &
   Pick<InstallPorts, 'pythonsOfNodes'> &
@@ -132,7 +132,7 @@ export class LocalMachine implements Machine, PackageProvider {
       const own = launch && this.#copies.at({ server: version.name, packageId: id, launch, account: undefined })
       const spare = (): Promise<void> => this.#copies.ensure(spareOf(this.#copies, version.name, id, archive), archive)
       if (!own || !this.#copies.has(own)) await spare()
-      else if (hasFilesPerUser(version.policy)) await spare().catch(() => undefined)
+      else if (sharingOf(version.policy).hasFilesPerUser) await spare().catch(() => undefined)
       return { kind, isReady: true, problem: null }
     } catch (error) {
       const { code } = error as OperatingError

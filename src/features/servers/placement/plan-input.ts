@@ -5,6 +5,7 @@ import { acceptsCalls, type Replica } from '../../../model/server/replica.ts'
 import { hasSharedVolume } from '../../../model/server/volume.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
 import type { ReplicaIndex } from '../../../model/server/replica-table.ts'
+import { sharingOf } from '../../../model/server/sharing.ts'
 import type { Placement, PlanInput, PlanNode, PlanServer } from './core/model.ts'
 import { removalsOf } from '../registry/state/removed.ts'
 
@@ -80,7 +81,7 @@ export function holdsState(
   replicas: Iterable<Pick<Replica, 'offer'>>,
 ): boolean {
   // With `isolation: session`, a caller without a session has a process too, and no move can wait for that to end.
-  const isPerCaller = effectiveAffinity(policy) === 'principal' || policy.isolation === 'session'
+  const isPerCaller = effectiveAffinity(policy) === 'principal' || sharingOf(policy).keepsSessionState
   if (policy.transport !== 'stdio' || (placement.replicas !== 1 && !isPerCaller)) return false
   // An entry with `lostState` does not take the server's word that a tool only reads.
   return Boolean(policy.lostState) || writingToolsOf(policy, replicas).length > 0

@@ -1,4 +1,4 @@
-import { spreadsUsers, type ConfiguredServer } from '../../../model/server/configured-server.ts'
+import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import { boundToNode, hostFolderNote } from '../../../model/server/host-folders.ts'
 import { levelNeededBy } from '../../../model/server/key-levels.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -18,6 +18,7 @@ import { homeWarnings } from './trust-domain.ts'
 import { withDigest, withDocumentReset, type PreparedDocument } from './api-document.ts'
 import { hasDocument } from '../../../model/server/http-api.ts'
 import { requireSendableHeaders } from '../../../model/server/sendable-headers.ts'
+import { spreadsUsers } from '../../../model/server/sharing.ts'
 
 /**
  * Builds and validates the next version of a server's definition. It neither authorizes nor commits; changes.ts does

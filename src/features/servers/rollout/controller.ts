@@ -1,4 +1,3 @@
-import { isPersonal } from '../../../model/server/credential-references.ts'
 import { rolloutSettingsOf } from '../../../model/server/rollout-settings.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { packageGate } from '../packages/core/rollout-gate.ts'
@@ -7,6 +6,7 @@ import { leaseWaitMs } from '../placement/leases.ts'
 import { planServer } from '../placement/plan-input.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
 import type { ReplicaIndex } from '../../../model/server/replica-table.ts'
+import { sharingOf } from '../../../model/server/sharing.ts'
 import type { Decided } from '../registry/state/versions.ts'
 import { decide } from './core/decide.ts'
 import { isActive, type Decision, type Rollout } from '../registry/core/rollout.ts'
@@ -110,9 +110,7 @@ function slowStartMs({ policy }: RegistryEntry, { steps }: Rollout): number {
 /** A node reports nothing while it starts its users' new processes. */
 function userStartsMs({ policy }: RegistryEntry, { steps }: Rollout): number {
   const states = new Set(steps.map(({ state }) => state))
-  return (policy.isolation === 'principal' || isPersonal(policy)) && states.has('draining') && !states.has('starting')
-    ? 600_000
-    : 0
+  return sharingOf(policy).hasFilesPerUser && states.has('draining') && !states.has('starting') ? 600_000 : 0
 }
 
 /** How long a rollout without a target waits to learn whether a node is up. */

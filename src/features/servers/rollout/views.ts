@@ -1,5 +1,6 @@
 /** How the API shows the progress of a server's latest rollout, and why it waits or has failed. */
 import { rolloutSettingsOf } from '../../../model/server/rollout-settings.ts'
+import { sharingOf } from '../../../model/server/sharing.ts'
 import { awaitsTurn } from '../registry/during-update.ts'
 import type { RegistryEntry } from '../registry/registry.ts'
 import { isVerified, type Rollout, type RolloutFailure } from '../registry/core/rollout.ts'
@@ -108,7 +109,7 @@ function waitText({ steps, targets, isPlaced }: Rollout, entry: RegistryEntry): 
 function progressText(starting: readonly string[], draining: readonly string[], { policy }: RegistryEntry): string {
   if (starting.length > 0) return `waiting for the new process on ${listed(starting)} to be healthy`
   const seconds = rolloutSettingsOf(policy).drainMs / 1000
-  if (draining.length > 0 && policy.isolation === 'principal')
+  if (draining.length > 0 && sharingOf(policy).keepsUserState)
     return `starting the users' new processes on ${listed(draining)}`
   return draining.length === 0 ? '' : `waiting up to ${seconds} s for sessions on ${listed(draining)} to end`
 }

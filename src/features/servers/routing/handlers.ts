@@ -27,7 +27,7 @@ export function handleRouting(
         'not-found',
         `server ${JSON.stringify(name.slice(0, 100))} is unknown or has no replicas`,
       )
-    const { policy, affinity, isolation, preference } = router.of(name)
+    const { policy, affinity, preference } = router.of(name)
     const { hasEndpoints, loadBalancing } = policy
     const replicas = states.map(async (state) => ({
       ...state,
@@ -40,7 +40,7 @@ export function handleRouting(
       strategy: loadBalancing.strategy,
       prefers: preference,
       affinity,
-      isolation,
+      isolation: policy.isolation,
       replicas: await Promise.all(replicas),
     }
   })

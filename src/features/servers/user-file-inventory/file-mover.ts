@@ -19,7 +19,7 @@ import type { StoredFiles } from './inventory-types.ts'
 import type { Inventory, NodeAnswers } from './inventory.ts'
 import type { LocalFilePorts, LocalFiles, SavedDirectory } from './local-files.ts'
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
-import { hasFilesPerUser } from '../../../model/server/step-directory.ts'
+import { sharingOf } from '../../../model/server/sharing.ts'
 import { checkEntry, openEntry } from '../registry/registration.ts'
 
 /** `owner` is the credential key that had the files. `problem` says why some have stayed where they were. */
@@ -168,7 +168,7 @@ export class FileMover {
           ? 'this node cannot run the server'
           : 'they belong to another version, or to other credentials'
       const stranded = await local.withSavedFiles(
-        kept.filter(({ account }) => hasFilesPerUser(removed.registered.policy) === (account !== undefined)),
+        kept.filter(({ account }) => sharingOf(removed.registered.policy).hasFilesPerUser === (account !== undefined)),
       )
       // The files of a server with a volume are there, and pass on by its name.
       return removed.registered.policy.volume

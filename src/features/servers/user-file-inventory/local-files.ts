@@ -12,7 +12,7 @@ import type { SavedLayers } from '../packages/saved-layers.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { KeepingLimits } from '../packages/views.ts'
 import type { findStrayFiles } from '../volumes/stray-files.ts'
-import { hasFilesPerUser } from '../../../model/server/step-directory.ts'
+import { sharingOf } from '../../../model/server/sharing.ts'
 import type { Pool } from '../../../process/pool.ts'
 import type { Files } from '../../../std/os/files.ts'
 import { copyIdsOf, packagesOfRemoved } from '../packages/wants.ts'
@@ -72,7 +72,7 @@ export class LocalFiles {
   async isReached(saved: SavedDirectory, server = this.definitionOf(saved.server)): Promise<boolean> {
     if (server === undefined) return false
     // Where each user has a process, the shared one only supplies listings.
-    if (hasFilesPerUser(server) !== (saved.account !== undefined)) return false
+    if (sharingOf(server).hasFilesPerUser !== (saved.account !== undefined)) return false
     if (saved.place === 'layer') return (await (await this.#ports.layers())?.isUsedBy(saved, server)) === true
     return Boolean(server.sandbox) && !server.volume?.home && saved.trustDomain === server.trustDomain
   }
@@ -81,7 +81,7 @@ export class LocalFiles {
   async keepingLimits(saved: SavedDirectory): Promise<KeepingLimits | undefined> {
     const { server, account } = saved
     const definition = this.definitionOf(server)
-    if (saved.place !== 'layer' || !definition || hasFilesPerUser(definition) !== (account !== undefined))
+    if (saved.place !== 'layer' || !definition || sharingOf(definition).hasFilesPerUser !== (account !== undefined))
       return undefined
     return (await this.#ports.layers())?.keepingLimits(saved)
   }

@@ -4,9 +4,9 @@
  * one has saved.
  */
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
-import { hasFilesPerUser } from '../../../model/server/step-directory.ts'
 import { hasSharedVolume, hasUserVolumes, refersToVolume } from '../../../model/server/volume.ts'
 import { findsEarlierFiles, volumeAccessOf } from '../../../model/server/volume-access.ts'
+import { sharingOf } from '../../../model/server/sharing.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import type { KeepingLimits } from '../packages/views.ts'
 import type { StoredFiles } from './inventory-types.ts'
@@ -20,7 +20,11 @@ export function stillReaches(
   if (after === undefined) return false
   const hasVolume = user === null ? hasSharedVolume : hasUserVolumes
   if (place === 'volume') return hasVolume(after) && findsEarlierFiles(volumeAccessOf(before), volumeAccessOf(after))
-  if (before.trustDomain !== after.trustDomain || hasFilesPerUser(before) !== hasFilesPerUser(after)) return false
+  if (
+    before.trustDomain !== after.trustDomain ||
+    sharingOf(before).hasFilesPerUser !== sharingOf(after).hasFilesPerUser
+  )
+    return false
   // A new volume starts with the home that it replaces, and with what was saved beside the code.
   if (place === 'home') return Boolean(after.sandbox)
   const seedsVolume = !hasVolume(before) && hasVolume(after) && Boolean(after.package) && !refersToVolume(after.link)

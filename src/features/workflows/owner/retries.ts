@@ -22,6 +22,7 @@ import {
 } from '../state/records.ts'
 import { repeatsOf, unlessRefused } from '../views/repeats.ts'
 import type { RunServices } from './owned-run.ts'
+import { sharingOf } from '../../../model/server/sharing.ts'
 
 type Services = Pick<RunServices, 'definitions' | 'tables' | 'options'>
 type FoundRun = { readonly spec: RunSpec; readonly run: Run }
@@ -105,7 +106,8 @@ export function writePorts(services: Services, { context }: RunSpec, followsLate
     isIdempotent: (tool) => options.tools.isIdempotent(tool),
     sessionServerOf(tool) {
       const server = options.tools.serverOf(tool)
-      return server !== undefined && options.tools.statePolicyOf(server)?.isolation === 'session' ? server : undefined
+      const policy = server === undefined ? undefined : options.tools.statePolicyOf(server)
+      return policy && sharingOf(policy).keepsSessionState ? server : undefined
     },
     child(id) {
       const child = find(id)
@@ -136,7 +138,7 @@ export function endedSessionOf(services: Services, parent: RunSpec, child: strin
 export function toleratesLostState(services: Services, { server = '', child }: Task): boolean {
   if (child === undefined) {
     const policy = services.options.tools.statePolicyOf(server)
-    return policy?.lostState === 'notify' && policy.isolation !== 'session'
+    return policy?.lostState === 'notify' && !sharingOf(policy).keepsSessionState
   }
   const tasks = [...tasksOf(services.tables, child).values()]
   const lost = tasks.filter((task) => !isGroup(task) && task.error !== undefined && isLostState(task.error))

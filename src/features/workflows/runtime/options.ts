@@ -10,6 +10,7 @@ import type { BlobStore } from '../../../blobs/store.ts'
 import type { Outcome } from '../../../mcp/calls/call.ts'
 import type { StepFiles } from '../../../mcp/calls/step-files.ts'
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
+import type { Entry } from '../../../model/server/sharing.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { TurnReply, TurnRequest } from '../../../model/language-model/model-turn.ts'
 import type { Rpc } from '../../../net/peers/rpc.ts'
@@ -149,7 +150,7 @@ export type Tools = Pick<EnginePorts, 'isIdempotent'> & {
   /** The arguments whose text an HTTP API gets as its whole body. */
   textBodiesOf(tool: string, caller: RequestContext): readonly string[]
   serverOf(tool: string): string | undefined
-  readonly statePolicyOf: (server: string) => Pick<ConfiguredServer, 'isolation' | 'lostState'> | undefined
+  readonly statePolicyOf: (server: string) => (Entry & Pick<ConfiguredServer, 'lostState'>) | undefined
   requires(tool: string): readonly string[]
   latencyOf(tool: string): number | null
   /** Lets this node's load balancing and breakers see an attempt on another node. Null: it was abandoned. */

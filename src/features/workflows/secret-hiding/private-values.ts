@@ -8,12 +8,11 @@
  */
 import { workflowServerName } from '../../../model/server/builtin-server.ts'
 import { callerKeys } from '../../../model/identity/caller.ts'
-import { isPersonal } from '../../../model/server/credential-references.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import type { Principal } from '../../../model/identity/principal.ts'
 import type { ServerPolicy } from '../../../model/server/server-policy.ts'
 import type { Replica } from '../../../model/server/replica.ts'
-import { isExternal, separatesCredentials } from '../../../model/server/sharing.ts'
+import { handshakeShownBy, isExternal, sharingOf } from '../../../model/server/sharing.ts'
 import type { RuntimeOptions } from '../runtime/options.ts'
 import { boundsOf, isRunOf } from '../state/run-owner.ts'
 import { withheld } from '../api/schemas.ts'
@@ -64,7 +63,7 @@ export function isPrivate({ state: { tables }, answersAlike }: Omit<Ports, 'boun
 export function answersAlike(policiesOf: PoliciesLookup, server: string): boolean {
   const isShared = (name: string): boolean =>
     name !== workflowServerName &&
-    policiesOf(name as ServerName)?.every((policy) => !isPersonal(policy) && policy.isolation !== 'principal') === true
+    policiesOf(name as ServerName)?.every((policy) => !sharingOf(policy).hasFilesPerUser) === true
   const fallbacks = policiesOf(server as ServerName)?.flatMap(({ fallback }) => fallback ?? []) ?? []
   return isShared(server) && fallbacks.every(isShared)
 }
@@ -82,8 +81,9 @@ export function hasConnectionPerUser(
     const { policy, replicas } = lookup(name as ServerName)
     if (policy === undefined || !isExternal(policy)) return false
     const ready = replicas.filter(({ status }) => status === 'ready')
-    const hasSessions = ready.length === 0 || ready.some(({ isolation }) => isolation === 'session')
-    return policy.isolation === 'session' || separatesCredentials(policy, { hasSessions })
+    const handshake = ready.length === 0 ? 'sessions' : handshakeShownBy(ready.map(({ isolation }) => isolation))
+    const { keepsSessionState, separatesCredentials } = sharingOf(policy, handshake)
+    return keepsSessionState || separatesCredentials
   }
   return isPerUser(server) || (lookup(server as ServerName).policy?.fallback ?? []).some(isPerUser)
 }

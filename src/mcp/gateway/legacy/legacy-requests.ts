@@ -9,7 +9,6 @@ import type { UnknownName } from '../../routing/name-lookup.ts'
 import { asJsonText, jsonAt, jsonScalarAt } from '../../../std/json/json-text.ts'
 import type { JsonText } from '../../../std/json/json-text.ts'
 import type { ServerName } from '../../../model/ids.ts'
-import { isIsolated } from '../../../model/server/isolation.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import { ClientCalls } from './client-calls.ts'
 import type { CallServer, ServerCall, ClientCall, ClientRequest } from './client-request.ts'
@@ -36,6 +35,7 @@ import { cursorOf, listMethods, listOf } from '../shared/list-requests.ts'
 import { withTrail, type Trail } from '../../protocol/cluster-trail.ts'
 import { trailFor } from '../shared/list-trail.ts'
 import { reportUnrouted } from '../shared/unrouted.ts'
+import { isIsolated } from '../../../model/server/sharing.ts'
 
 /**
  * Handles the requests of a legacy session, on any transport. Lists come from the catalog's cached text or from the

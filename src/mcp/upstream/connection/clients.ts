@@ -2,12 +2,12 @@
  * A connection to a server must know about the clients that use it, such as their subscriptions, and whether the server
  * may ask them questions. This file looks that up in their sessions.
  */
-import { acceptsServerRequests } from '../../../model/server/isolation.ts'
 import type { NodeId, ServerName, SessionId } from '../../../model/ids.ts'
 import { detachJson, type JsonText } from '../../../std/json/json-text.ts'
 import { parseObject } from '../../protocol/json-rpc.ts'
 import { answerAbilitiesOf, type AnswerAbilities } from './answer-abilities.ts'
 import type { ClientSession, ClientSessions } from '../server/upstream.ts'
+import { acceptsServerRequests } from '../../../model/server/sharing.ts'
 
 export class Clients {
   /** Sessions that stand in for stateless clients. They exist only on this node. */

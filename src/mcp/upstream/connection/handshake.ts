@@ -1,14 +1,15 @@
 /** What a node sends in `initialize`, and what it requires of the result. */
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { asJsonText, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
-import { latestSessionRevision, serverRevisions } from '../../protocol/revisions.ts'
+import { asJsonText, jsonScalarAt, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
+import { latestSessionRevision, modernRevision, serverRevisions } from '../../protocol/revisions.ts'
 import { parseObject } from '../../protocol/json-rpc.ts'
 import { appsClientCapabilities } from '../../protocol/apps.ts'
 import { exceedsDepth, nestingMax } from '../../protocol/json-depth.ts'
 import type { UpstreamLimits } from '../limits.ts'
 import { listingsTooLarge } from '../listings/listings.ts'
 import { withRootsCapability, type ServerRoots } from './roots.ts'
+import type { Handshake } from '../../../model/server/sharing.ts'
 
 export type Identity = {
   readonly protocolVersion: string
@@ -50,4 +51,16 @@ export function negotiatedRevision(text: JsonText, server: string, limits: Upstr
       `server ${server} uses MCP revision ${protocolVersion.slice(0, 40)}, which is not supported`,
     )
   return protocolVersion
+}
+
+/** What an `initialize` result and its link show about how the server keeps state. */
+export function handshakeOf({ initialize, hasSession }: { initialize: JsonText; hasSession: boolean }): Handshake {
+  if (hasSession || declares(initialize, 'tasks')) return 'sessions'
+  return jsonScalarAt(initialize, 'protocolVersion') === modernRevision ? 'modern' : 'plain'
+}
+
+/** Whether an `initialize` result declares the capability. */
+export function declares(initialize: JsonText | null, capability: string): boolean {
+  const capabilities = initialize === null ? undefined : parseObject(initialize)?.['capabilities']
+  return isObject(capabilities) && isObject(capabilities[capability])
 }

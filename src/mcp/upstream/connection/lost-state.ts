@@ -15,6 +15,7 @@ import { lostStatePhrase } from '../../../model/failure-phrases.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { FixedDefinition } from '../../../model/server/server-keys.ts'
 import { hasUserVolumes } from '../../../model/server/volume.ts'
+import { sharingOf } from '../../../model/server/sharing.ts'
 import { jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
 import { isOfTask } from '../../calls/affinity.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
@@ -157,7 +158,7 @@ export function sessionKeyOf(session: string): string {
 
 /** What a lost-state notification says about the user's files, or '' if there is nothing to say. */
 export function noteOnFiles(server: FixedDefinition, binding: LostStateTracker, connection: McpConnection): string {
-  const node = server.link.kind === 'stdio' && server.isolation === 'principal' ? binding.formerNode?.() : undefined
+  const node = server.link.kind === 'stdio' && sharingOf(server).keepsUserState ? binding.formerNode?.() : undefined
   if (hasUserVolumes(server)) {
     if (connection.volumeContent === 'out-of-reach')
       return "The server's definition has changed, so it may not find your earlier files. They are still in your volume; ask an admin."

@@ -4,7 +4,6 @@
  * that it needs.
  */
 import type { SessionId } from '../../../model/ids.ts'
-import type { Isolation } from '../../../model/server/isolation.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { jsonElements, jsonScalarAt, sliceJson, type JsonText } from '../../../std/json/json-text.ts'
 import { sameValue } from '../../../std/same-value.ts'
@@ -40,6 +39,7 @@ import { hasWrappedSchema, withWrappedOutput } from '../../protocol/structured-o
 import { modernRevision } from '../../protocol/revisions.ts'
 import { editResult } from '../../protocol/results.ts'
 import { wholeParams } from '../../calls/large-params.ts'
+import type { Sharing } from '../../../model/server/sharing.ts'
 
 export class EraBridge implements Upstreams {
   readonly pooled: PooledCalls
@@ -186,7 +186,7 @@ export type BridgeOptions = Pick<
   | 'notifyStream'
 > & {
   readonly links: EraLinks
-  readonly isolation: () => Isolation
+  readonly sharing: () => Sharing
   /** Sends the call on the connection of its session. */
   readonly perform: Upstreams['call']
   /** Resolves when `setTools` has been given the server's current list, or that has failed. */

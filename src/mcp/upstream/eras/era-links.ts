@@ -16,10 +16,10 @@ import {
   SessionEmulator,
   type EraOptions,
 } from './session-emulator.ts'
-import { declares } from '../server/isolation-of.ts'
 import { outlineOf, wholeText, type RawMessage } from '../../../std/json/large-json.ts'
 import { startTimeoutsMax } from '../../../process/start-turns.ts'
 import { RepeatDelays } from '../connection/repeat-delays.ts'
+import { declares } from '../connection/handshake.ts'
 import { pause } from '../../../std/pause.ts'
 import { asksToWait, describeStatus } from '../../../model/requested-wait.ts'
 import type { VolumeContent } from '../../../model/server/volume-access.ts'

@@ -1,6 +1,5 @@
 import type { CallId, ServerRequestId, SessionId } from '../../../model/ids.ts'
 import type { Principal } from '../../../model/identity/principal.ts'
-import { isIsolated } from '../../../model/server/isolation.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { asJsonText, jsonScalarAt, toJsonText, type JsonText } from '../../../std/json/json-text.ts'
@@ -18,6 +17,7 @@ import type { BridgeOptions } from './era-bridge.ts'
 import { unpacedFlow } from './input-rounds.ts'
 import { SessionLeases, type PooledSession } from './session-leases.ts'
 import { StreamSubscriptions } from './stream-subscriptions.ts'
+import { isIsolated, isolatesEverySession } from '../../../model/server/sharing.ts'
 
 /**
  * A stateless client has no session. If its call to a legacy server needs one, this class runs it in a session that
@@ -37,9 +37,12 @@ export class PooledCalls {
   }
 
   call(call: Call, client: ClientEnvelope, listener: CallListener, cancelled: AbortSignal): Promise<Outcome> {
-    const { clients, isolation, perform } = this.#options
+    const { clients, sharing, perform } = this.#options
     const needsSession =
-      call.stream !== undefined || client.logLevel !== undefined || isolation() === 'session' || clients.asks(client)
+      call.stream !== undefined ||
+      client.logLevel !== undefined ||
+      isolatesEverySession(sharing().isolation) ||
+      clients.asks(client)
     return needsSession && !this.#isStopped
       ? this.#callPooled(call, client, listener, cancelled)
       : perform(call, listener, cancelled)
@@ -77,7 +80,7 @@ export class PooledCalls {
     listener: CallListener,
     cancelled: AbortSignal,
   ): Promise<Outcome> {
-    const { server, isolation, perform, clock } = this.#options
+    const { server, sharing, perform, clock } = this.#options
     const profile = this.#profileOf(call, client)
     if (profile === undefined)
       return overloaded(`server ${server.name} already serves ${profilesMax} kinds of stateless clients`)
@@ -86,7 +89,7 @@ export class PooledCalls {
     try {
       if (call.stream !== undefined) return await this.#subscribe(profile, call, call.stream)
       const getsSessionMessages = asks || client.logLevel !== undefined || this.#options.outlivesRequest(call)
-      if (server.isolation === 'auto' && getsSessionMessages && isIsolated(isolation(), { asks }))
+      if (sharing().isInferred && getsSessionMessages && isIsolated(sharing().isolation, { asks }))
         return await this.#callLeased(call, leases, listener, cancelled)
       return await perform(inSession(call, leases.sessions[0]), listener, cancelled)
     } finally {
@@ -156,7 +159,7 @@ export class PooledCalls {
     const { server, latest, clients, clock } = this.#options
     const subscriptions = new StreamSubscriptions()
     let unassigned = subscriptions
-    const owner = statelessKeyOf(server, context, client)
+    const owner = statelessKeyOf(this.#options.sharing(), context, client)
     const leases = new SessionLeases({
       clock,
       random: this.#options.random,

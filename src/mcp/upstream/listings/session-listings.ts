@@ -16,8 +16,8 @@ import type { Log } from '../../../std/log/log.ts'
 import { notificationText } from '../../protocol/json-rpc.ts'
 import type { UpstreamLimits } from '../limits.ts'
 import type { McpConnection } from '../connection/mcp-connection.ts'
+import { declares } from '../connection/handshake.ts'
 import { changeOf, type ListKind, capabilityOf, composeListings, fetchList, type FetchedList } from './listings.ts'
-import { declares } from '../server/isolation-of.ts'
 
 /**
  * Tracks the lists that sessions have seen on their per-session connections to one server. The catalog announces

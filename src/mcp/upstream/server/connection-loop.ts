@@ -7,6 +7,7 @@ import type { ConfiguredServer } from '../../../model/server/configured-server.t
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { withLastWords } from '../../../model/server/replica.ts'
 import type { FixedDefinition } from '../../../model/server/server-keys.ts'
+import { sharingOf } from '../../../model/server/sharing.ts'
 import { showsConflict } from '../../../process/child/last-words.ts'
 import { ProcessLifecycle, type Event, type Restart } from '../../../process/lifecycle.ts'
 import { unreachable } from '../../../std/assert.ts'
@@ -397,7 +398,7 @@ export class ConnectionLoop {
     if ((cause === 'conflict' || (isCommonProcess && cause === 'refused')) && hasSiblings())
       return '; if it allows only one process at a time, set "isolation: shared"'
     const hasOtherCause = cause === 'unauthenticated' || this.#requestedWait !== null || otherCauses.test(reason ?? '')
-    if (isReady || !hadSiblings || hasOtherCause || server.isolation === 'shared') return ''
+    if (isReady || !hadSiblings || hasOtherCause || sharingOf(server).hasOneConnection) return ''
     // Otherwise the update that sets the key would itself open a second connection, and be rolled back.
     return '; if it allows only one connection at a time, set "isolation: shared", and make it exclusive with one replica'
   }

@@ -4,8 +4,8 @@
  * them. The processes of single owners are in the instance's `ProcessTable`.
  */
 import type { SessionId } from '../../../model/ids.ts'
-import type { Isolation } from '../../../model/server/isolation.ts'
 import type { Offer } from '../../../model/server/offer.ts'
+import type { Isolation } from '../../../model/server/sharing.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { ErrorStatus } from '../../../model/requested-wait.ts'

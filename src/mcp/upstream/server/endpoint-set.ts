@@ -2,8 +2,8 @@ import { endpointTiers, type EndpointTier, type ServerEndpoint } from '../../../
 import type { CallId, NodeId, SessionId } from '../../../model/ids.ts'
 import { callerKeys } from '../../../model/identity/caller.ts'
 import { effectiveAffinity } from '../../../model/server/routing-policy.ts'
-import { isIsolated } from '../../../model/server/isolation.ts'
 import type { Offer } from '../../../model/server/offer.ts'
+import { isIsolated, isolatesEverySession, sharingOf } from '../../../model/server/sharing.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { assert } from '../../../std/assert.ts'
 import { ExpiringMap } from '../../../std/expiring-map.ts'
@@ -119,7 +119,8 @@ export class EndpointSet implements Connections {
     const refused: Endpoint[] = []
     const session = this.#stickySession(call)
     const holder = session === null ? this.#issuerOf(call) : this.#holderOf(session, call)
-    const isOfCaller = effectiveAffinity(server) === 'principal' || (server.isolation === 'session' && session === null)
+    const isOfCaller =
+      effectiveAffinity(server) === 'principal' || (sharingOf(server).keepsSessionState && session === null)
     // An event's cursor may be valid only at the endpoint that issued it.
     const sharedKey = isSubscriptionMethod(call.method) ? call.server : null
     const principal = isOfCaller ? (callerKeys.affinity(call.context) ?? '') : sharedKey
@@ -249,7 +250,7 @@ export class EndpointSet implements Connections {
 
   /** The call's session, if its calls should stay on one endpoint. */
   #stickySession(call: Call): SessionId | null {
-    if (call.origin === null || this.#options.server.isolation === 'principal') return null
+    if (call.origin === null || sharingOf(this.#options.server).keepsUserState) return null
     const { clients } = this.#options
     const client = clients.find(call.origin.session)
     const asks = client === undefined || clients.asks(client)
@@ -259,7 +260,9 @@ export class EndpointSet implements Connections {
   /** The endpoint that holds state which this call needs. It outranks tiers, health and breakers. */
   #holderOf(session: SessionId, call: Call): Endpoint | undefined {
     const pinned = this.#pins.get(session)
-    return pinned?.isReady === true && (pinned.status.isolation === 'session' || isBound(call)) ? pinned : undefined
+    return pinned?.isReady === true && (isolatesEverySession(pinned.status.isolation) || isBound(call))
+      ? pinned
+      : undefined
   }
 
   /** The endpoint on which a stateless client's request began. Listen streams all use the same one. */

@@ -9,10 +9,10 @@
  * server or that client is at fault.
  */
 import type { Offer } from '../../../model/server/offer.ts'
-import type { Isolation } from '../../../model/server/isolation.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { asksOnOneConnection } from '../../../model/server/questions.ts'
 import { reasonForCallers } from '../../../model/server/replica.ts'
+import { sharingOf, type Sharing } from '../../../model/server/sharing.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { jsonScalarAt } from '../../../std/json/json-text.ts'
 import { sameValue } from '../../../std/same-value.ts'
@@ -22,13 +22,13 @@ import { emptyResult } from '../../protocol/results.ts'
 import { dependsOnState } from '../connection/lost-state.ts'
 import type { McpConnection } from '../connection/mcp-connection.ts'
 import { notSent } from '../connection/unanswered.ts'
+import { handshakeOf } from '../connection/handshake.ts'
 import { ListingTracker } from '../listings/listing-tracker.ts'
 import { allLists, type ListKind } from '../listings/listings.ts'
 import { ConnectionLoop, type Loss, type Sending } from './connection-loop.ts'
 import type { ConnectionStatus } from './connections.ts'
 import type { PendingCall } from './health-monitor.ts'
 import { HealthProbe } from './health-probe.ts'
-import { isolationOf } from './isolation-of.ts'
 import { mainIdentity } from './owners.ts'
 import { isPassive, passiveAnswer } from './passive-calls.ts'
 import type { HostOptions } from './server-upstreams.ts'
@@ -50,6 +50,8 @@ export class MainConnection {
   readonly sessions: SharedSessions
   readonly loop: ConnectionLoop
   status: ConnectionStatus
+  /** As the latest handshake has shown it. */
+  sharing: Sharing
   /** Whether the process has had a call that may have left state. */
   isUsed = false
   readonly #options: MainOptions
@@ -62,7 +64,8 @@ export class MainConnection {
 
   constructor(options: MainOptions) {
     this.#options = options
-    this.status = this.#closedStatus(isolationOf(options.server, null), null)
+    this.sharing = sharingOf(options.server)
+    this.status = this.#closedStatus(null)
     const asks = asksOnOneConnection(options.latest())
     this.sessions = new SharedSessions(
       {
@@ -110,7 +113,7 @@ export class MainConnection {
   close(): void {
     this.#disconnect()
     this.#isOnStandby = false
-    this.status = this.#closedStatus(this.status.isolation, this.status.offer)
+    this.status = this.#closedStatus(this.status.offer)
   }
 
   async stop(): Promise<void> {
@@ -232,6 +235,7 @@ export class MainConnection {
     const offer = await this.#tracker.start(connection.initialize)
     return () => {
       this.#isOnStandby = false
+      this.sharing = sharingOf(server, handshakeOf(connection))
       void this.sessions.attach(connection)
       this.#report({
         status: 'ready',
@@ -239,7 +243,7 @@ export class MainConnection {
         cause: null,
         wait: null,
         offer,
-        isolation: isolationOf(server, connection),
+        isolation: this.sharing.isolation,
       })
     }
   }
@@ -285,7 +289,8 @@ export class MainConnection {
     this.sessions.detach()
   }
 
-  #closedStatus(isolation: Isolation, offer: Offer | null): ConnectionStatus {
+  #closedStatus(offer: Offer | null): ConnectionStatus {
+    const { isolation } = this.sharing
     return { status: 'starting', reason: `server ${this.#options.server.name} is starting`, offer, isolation }
   }
 

@@ -1,31 +1,19 @@
 /**
- * Decides which connection to a server a call uses: the main one, which clients share, or one that belongs to an owner,
- * such as a session or a caller. The choice depends only on the server and the client, so all calls of a client reach
- * the same connection. The table has a column for each value of the server's `isolation`.
- *
- * | Client            | `principal`  | `session`    | `auto`                                            | `shared` |
- * | ----------------- | ------------ | ------------ | ------------------------------------------------- | -------- |
- * | A session         | its caller's | its own      | its own if `isIsolated`, or else its credential's | main     |
- * | A stateless one   | its caller's | its own      | the same                                          | main     |
- * | API and workflows | its caller's | its caller's | its credential's                                  | main     |
- *
- * A credential's connection stands in for the main one, and behaves like it: it is told that nobody can answer, and its
- * loss is not reported. Callers without a credential use the main one, and so do those of a URL without sessions.
- *
- * Without authentication, `session` leaves the API and workflows on the main connection, since they are all one caller.
- * A run with `ownSession` has a connection of its own under `session`, with or without authentication.
+ * Describes the process of each kind of owner: its key in the table, what it is told about its client, and how long it
+ * stays. `model/server/sharing.ts` decides who the owner of a call is.
  */
 import { anonymousKey, callerKeys } from '../../../model/identity/caller.ts'
-import { isolatedProcesses, spreadsUsers, type ConfiguredServer } from '../../../model/server/configured-server.ts'
+import { isolatedProcesses, type ConfiguredServer } from '../../../model/server/configured-server.ts'
 import { isPersonal } from '../../../model/server/credential-references.ts'
 import type { SessionId } from '../../../model/ids.ts'
-import { isIsolated, type Isolation } from '../../../model/server/isolation.ts'
 import type { Principal, RequestContext } from '../../../model/identity/principal.ts'
 import { asksOnOneConnection } from '../../../model/server/questions.ts'
 import type { FixedDefinition } from '../../../model/server/server-keys.ts'
 import { hasUserVolumes } from '../../../model/server/volume.ts'
+import { ownerOf, sharingOf, spreadsUsers, type OwnerKind, type Sharing } from '../../../model/server/sharing.ts'
 import type { CapacityClaim, Quota } from '../../../process/pool.ts'
 import { sha256Hex } from '../../../std/hash.ts'
+import { assert } from '../../../std/assert.ts'
 import { toJsonText } from '../../../std/json/json-text.ts'
 import type { Call } from '../../calls/call.ts'
 import { appsClientCapabilities } from '../../protocol/apps.ts'
@@ -49,37 +37,48 @@ export type Owner = {
   readonly home?: string | undefined
 }
 
-type Facts = Pick<ServerOptions, 'server' | 'version' | 'clients'>
+type Facts = Pick<ServerOptions, 'server' | 'version' | 'clients' | 'featureLevel'>
 
-/** Null for the main connection. `isolation` is what the handshake has shown. */
-export function ownerOf(facts: Facts, isolation: Isolation, call: Call, client: ClientSession | null): Owner | null {
+/** Null for the main connection. `client` is the record of the call's session, if that matters. */
+export function ownerOfCall(facts: Facts, sharing: Sharing, call: Call, client: ClientSession | null): Owner | null {
   const { server, version, clients } = facts
   const { origin, context } = call
-  if (server.isolation === 'principal') return callerOwner(server, callerKeyOf(context), version)
-  if (origin !== null) {
-    if (client === null || !isIsolated(isolation, { asks: clients.asks(client) })) return null
-    const pooled = clients.pooled.get(origin.session)
-    return pooled === undefined ? sessionOwner(origin.session, client) : statelessOwner(server, pooled)
-  }
-  if (server.isolation !== 'session' || !(call.client ?? context?.principal ?? context?.workflow?.hasOwnSession))
-    return null
-  // An HTTP server of the modern era keeps nothing for a connection.
-  const { kind } = server.link
-  const isOwn = kind === 'stdio' || (kind === 'http' && call.modernHeaders === undefined)
-  return isOwn ? callerOwner(server, sessionlessKeyOf(server, context), version) : null
+  const kind = ownerKindOf(facts, sharing, call, client)
+  if (kind === 'server') return null
+  if (kind === 'credential') return credentialOwner(callerKeyOf(context), version)
+  if (kind !== 'session') return callerOwner(server, sessionlessKeyOf(sharing, context), version)
+  assert(origin !== null && client !== null, 'only a call in a session belongs to one')
+  const pooled = clients.pooled.get(origin.session)
+  return pooled === undefined ? sessionOwner(origin.session, client) : statelessOwner(sharing, pooled)
 }
 
 /** The key that the owner of a call has, if it has one, before the call has passed the era bridge. */
-export function ownerKeyOf(server: FixedDefinition, { origin, context, client }: Call, isModern: boolean): string {
-  if (server.isolation === 'principal') return callerKeyOf(context)
-  return (
-    origin?.session ??
-    (client && !isModern ? statelessKeyOf(server, context, client) : sessionlessKeyOf(server, context))
-  )
+export function ownerKeyOf(facts: Facts, sharing: Sharing, call: Call, isModernServer: boolean): string {
+  const { origin, context, client } = call
+  const kind = ownerKindOf(facts, sharing, call, client ?? (origin && facts.clients.find(origin.session)) ?? null)
+  if (kind === 'credential' || sharing.keepsUserState) return callerKeyOf(context)
+  if (origin !== null) return origin.session
+  return client && !isModernServer ? statelessKeyOf(sharing, context, client) : sessionlessKeyOf(sharing, context)
 }
 
-function sessionlessKeyOf({ isolation }: FixedDefinition, context: RequestContext | undefined): string {
-  const workflow = isolation === 'session' ? context?.workflow : undefined
+function ownerKindOf(
+  { clients, featureLevel }: Facts,
+  sharing: Sharing,
+  { context, client, modernHeaders }: Call,
+  session: Pick<ClientSession, 'capabilities'> | null,
+): OwnerKind {
+  const caller = {
+    session: session && { asks: clients.asks(session) },
+    hasCredential: Boolean(context?.principal),
+    isStatelessClient: client !== undefined,
+    isRunWithOwnSession: context?.workflow?.hasOwnSession === true,
+    isModern: modernHeaders !== undefined,
+  }
+  return ownerOf(sharing, caller, featureLevel?.() ?? Infinity)
+}
+
+function sessionlessKeyOf({ keepsSessionState }: Sharing, context: RequestContext | undefined): string {
+  const workflow = keepsSessionState ? context?.workflow : undefined
   return workflow?.hasOwnSession ? runOwnerKey(context, workflow.run) : callerKeyOf(context)
 }
 
@@ -92,20 +91,20 @@ export function sessionOwner(session: SessionId, client: ClientSession): Owner {
   return { key: session, kind: 'session', identity: client, idleMs: client.idleMs }
 }
 
-function statelessOwner(server: FixedDefinition, client: PooledClient): Owner {
-  const idleMs = client.isSpare || (server.link.kind !== 'stdio' && server.isolation === 'auto') ? briefMs : dayMs
+function statelessOwner({ transport, isInferred }: Sharing, client: PooledClient): Owner {
+  const idleMs = client.isSpare || (transport !== 'stdio' && isInferred) ? briefMs : dayMs
   return { key: client.owner, kind: client.isSpare ? 'spare' : 'caller', identity: client, idleMs }
 }
 
 /** A principal's connection stands in for the server itself, so it does not idle out. */
 export function callerOwner(server: FixedDefinition, key: string, version: string): Owner {
   const node = nodeIdentity(version)
-  if (server.isolation !== 'principal') return { key, kind: 'caller', identity: node, idleMs: dayMs }
+  if (!sharingOf(server).keepsUserState) return { key, kind: 'caller', identity: node, idleMs: dayMs }
   const home = key === anonymousKey && !hasUserVolumes(server) ? undefined : key
   return { key, kind: 'caller', identity: { ...node, capabilities: everyCapability }, idleMs: Infinity, home }
 }
 
-export function credentialOwner(key: string, version: string): Owner {
+function credentialOwner(key: string, version: string): Owner {
   return { key, kind: 'credential', identity: nodeIdentity(version), idleMs: dayMs }
 }
 
@@ -123,7 +122,7 @@ export function listingOwner({ name, capabilities }: AnswerAbilities, version: s
 export function mainIdentity(server: ConfiguredServer, version: string): Identity {
   const node = nodeIdentity(version)
   if (asksOnOneConnection(server)) return { ...node, capabilities: patched(node.capabilities, { elicitation }) }
-  return server.isolation === 'principal' && server.questions === true
+  return sharingOf(server).keepsUserState && server.questions === true
     ? { ...node, capabilities: everyCapability }
     : node
 }
@@ -177,11 +176,6 @@ export type KnownUser = Pick<ActiveUser, 'key' | 'owner' | 'isBesideShared'> & {
   readonly idleMs: number | null
 }
 
-/** Whether all calls of a user reach one process, so that its sessions cannot stay behind its other clients. */
-export function hasOneProcessPerUser(server: FixedDefinition): boolean {
-  return server.isolation === 'principal' || (server.isolation === 'shared' && isPersonal(server))
-}
-
 /**
  * A user counts as active for this long after a call. A process that was started in advance waits as long for its
  * first.
@@ -194,11 +188,11 @@ export function callerKeyOf(context: RequestContext | undefined): string {
 
 /** Under `auto`, calls lease their connection within one log level, so that level is part of the key. */
 export function statelessKeyOf(
-  { isolation }: FixedDefinition,
+  { isInferred }: Sharing,
   context: RequestContext | undefined,
   { capabilities, clientInfo, logLevel }: ClientEnvelope,
 ): string {
-  const client = `${capabilities}${clientInfo}${isolation === 'auto' ? logLevel : ''}`
+  const client = `${capabilities}${clientInfo}${isInferred ? logLevel : ''}`
   return `${callerKeyOf(context)}+${sha256Hex(client).slice(0, 16)}`
 }
 

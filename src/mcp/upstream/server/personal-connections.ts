@@ -15,6 +15,7 @@ import { callerKeys, credentialIn } from '../../../model/identity/caller.ts'
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import type { SessionId } from '../../../model/ids.ts'
 import type { Offer } from '../../../model/server/offer.ts'
+import { sharingOf } from '../../../model/server/sharing.ts'
 import { OperatingError, operatingErrorOf } from '../../../model/operating-error.ts'
 import { isSessionOf } from '../../../model/identity/session-owner.ts'
 import { withErrorStatus } from '../../../model/requested-wait.ts'
@@ -178,7 +179,7 @@ export class PersonalConnections implements Connections {
   async #start(user: ActiveUser, cancelled: AbortSignal): Promise<OperatingError | null> {
     const own = await this.#connectInAdvance(user, 'free', cancelled)
     if (own instanceof OperatingError) return own
-    const hasOwn = user.owner !== undefined || this.#options.server.isolation === 'principal'
+    const hasOwn = user.owner !== undefined || sharingOf(this.#options.server).keepsUserState
     return hasOwn && own.upstream instanceof ServerUpstreams ? own.upstream.users.start(user, cancelled) : null
   }
 
@@ -352,7 +353,7 @@ export class PersonalConnections implements Connections {
     const { server, onStatus } = this.#options
     this.#reason = status === 'ready' ? reason : null
     // Whether the server keeps state for a session is known only to each connection, so sessions stay on their node.
-    const isolation = server.isolation === 'shared' ? 'shared' : 'session'
+    const isolation = sharingOf(server, 'sessions').isolation
     const offer = status === 'ready' ? (this.#offer ??= placeholderOffer(server.name, this.#instance)) : this.#offer
     const isUnverified = status === 'ready' ? this.#evidence !== 'proven' : this.#evidence === 'blamed'
     onStatus({ status, reason, offer, isolation, isUnverified })

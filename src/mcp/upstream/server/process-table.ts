@@ -9,6 +9,7 @@
 import type { SessionId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { FixedDefinition } from '../../../model/server/server-keys.ts'
+import { sharingOf } from '../../../model/server/sharing.ts'
 import type { CapacityClaim } from '../../../process/pool.ts'
 import type { Timer } from '../../../std/clock.ts'
 import type { JsonText } from '../../../std/json/json-text.ts'
@@ -17,7 +18,7 @@ import { notSent } from '../connection/unanswered.ts'
 import type { Mask } from '../mask.ts'
 import type { AccountProcess } from './account-process.ts'
 import type { ActiveUser, Users } from './connections.ts'
-import { activeAmong, callerOwner, hasOneProcessPerUser, type Owner } from './owners.ts'
+import { activeAmong, callerOwner, type Owner } from './owners.ts'
 import { ServerProcess } from './server-process.ts'
 import type { ServerUpstreams as Host } from './server-upstreams.ts'
 
@@ -98,7 +99,7 @@ export class ProcessTable {
   start(host: Host, { key, context, owner }: ActiveUser, cancelled: AbortSignal): Promise<OperatingError | null> {
     const { server, version, pool } = host.options
     return pool.advanceStarts.run(async () => {
-      const isKnown = (owner === undefined) === (server.isolation === 'principal')
+      const isKnown = (owner === undefined) === sharingOf(server).keepsUserState
       if (cancelled.aborted || !isKnown) return notSent(server.name, 'does not need the process').error
       const process = this.#useIfFree(host, owner ? { ...owner, key } : callerOwner(server, key, version), 'free')
       if (process instanceof OperatingError) return process
@@ -140,7 +141,7 @@ export class ProcessTable {
         const mayEnd = (row: Row): boolean =>
           row instanceof ServerProcess
             ? row.owner.kind !== 'credential' || row.sessions.size === 0
-            : hasOneProcessPerUser(server)
+            : sharingOf(server).hasOneProcessPerUser
         const rows = this.#byKey.get(key)?.filter(mayEnd) ?? []
         for (const row of rows) void row.remove()
         return [...new Set(rows.flatMap(({ sessions }) => [...sessions]))]

@@ -5,6 +5,7 @@
 import type { SessionId } from '../../../model/ids.ts'
 import type { Principal } from '../../../model/identity/principal.ts'
 import { isRootsMode } from '../../../model/server/roots.ts'
+import { sharingOf } from '../../../model/server/sharing.ts'
 import { PooledProcess, type Loss } from '../../../process/pooled-process.ts'
 import { jsonMember } from '../../../std/json/json-text.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
@@ -53,8 +54,8 @@ export class ServerProcess extends PooledProcess {
       this.relist(kinds)
     }
     const ports = { ...options, send, listsChanged }
-    const knowsCapabilities = server.isolation !== 'principal' && owner.kind !== 'credential'
-    const likely = new LikelyClient(options.clients, { knowsCapabilities })
+    const isOfUser = sharingOf(server).keepsUserState || owner.kind === 'credential'
+    const likely = new LikelyClient(options.clients, { knowsCapabilities: !isOfUser })
     this.#audience =
       session === null ? new SharedSessions(ports, { likely }) : new SingleSession(ports, session, isContinued)
     this.shared = this.#audience instanceof SharedSessions ? this.#audience : null
@@ -68,7 +69,7 @@ export class ServerProcess extends PooledProcess {
       })
     this.loop = new ConnectionLoop({
       ...options,
-      title: titleOf(owner, server.isolation),
+      title: isOfUser ? 'per-principal connection' : 'per-session connection',
       identity: owner.identity,
       audience: this.#audience,
       links: owner.home === undefined || server.link.kind !== 'stdio' ? options.links : options.linksWith(owner.home),
@@ -138,7 +139,7 @@ export class ServerProcess extends PooledProcess {
     const { options, main } = this.host
     const principal = this.principal ?? options.account?.account.principal
     const user = { key, principal, idleMs: this.hasSubscribers ? this.idleMs && 0 : this.idleMs }
-    if (options.server.isolation === 'principal') return user
+    if (sharingOf(options.server).keepsUserState) return user
     return { ...user, owner, ...(options.account && main.isUsed && { isBesideShared: true }) }
   }
 
@@ -242,10 +243,6 @@ export class ServerProcess extends PooledProcess {
     if (!wasReady && !loops.some(({ isActive }) => isActive)) main.verify(loops.flatMap(({ exits }) => exits))
     main.returnLater()
   }
-}
-
-function titleOf({ kind }: Owner, isolation: string): string {
-  return isolation === 'principal' || kind === 'credential' ? 'per-principal connection' : 'per-session connection'
 }
 
 /** How many characters of an owner's key are logged. */

@@ -8,11 +8,9 @@
  */
 import type { ToolPolicy } from '../../../model/server/configured-server.ts'
 import type { NodeId, SessionId } from '../../../model/ids.ts'
-import { isIsolated } from '../../../model/server/isolation.ts'
 import type { Offer } from '../../../model/server/offer.ts'
 import { asksOnOneConnection, listsForAnsweringClients } from '../../../model/server/questions.ts'
-import { separatesCredentials } from '../../../model/server/sharing.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
+import { isIsolated, isolatesAnySession, type Sharing } from '../../../model/server/sharing.ts'
 import { OperatingError, operatingErrorOf } from '../../../model/operating-error.ts'
 import { effectiveAffinity } from '../../../model/server/routing-policy.ts'
 import { hasUserVolumes } from '../../../model/server/volume.ts'
@@ -51,17 +49,7 @@ import type { EndpointState } from './endpoint-set.ts'
 import { FailedStarts, whereToLook } from './failed-starts.ts'
 import type { PendingCall } from './health-monitor.ts'
 import { MainConnection } from './main-connection.ts'
-import {
-  callerKeyOf,
-  callerOwner,
-  claimOf,
-  credentialOwner,
-  ownerKeyOf,
-  ownerOf,
-  quotaOf,
-  sessionOwner,
-  type Owner,
-} from './owners.ts'
+import { callerOwner, claimOf, ownerKeyOf, ownerOfCall, quotaOf, sessionOwner } from './owners.ts'
 import { isPassive, passiveAnswer } from './passive-calls.ts'
 import type { ClientNotification, ProcessTable } from './process-table.ts'
 import type { ServerProcess } from './server-process.ts'
@@ -156,11 +144,11 @@ export class ServerUpstreams implements Connections {
       allowed: (kind, list) => this.#filters.listing.listed(kind, list),
     })
     table.addHost(this)
-    const keyOf: Users['keyOf'] = (call) => this.#keyOf(call)
+    const keyOf: Users['keyOf'] = (call) => ownerKeyOf(options, this.#sharing, call, links.era === 'modern')
     this.users = table.usersWith({ keyOf, start: (...request) => table.start(this, ...request) }, server)
     this.#bridge = new EraBridge({
       ...options,
-      isolation: () => this.main.status.isolation,
+      sharing: () => this.main.sharing,
       perform: (call, listener, cancelled) => this.#perform(call, { listener, cancelled }),
       relistTools: () => {
         this.main.markStale(['tools'])
@@ -189,9 +177,9 @@ export class ServerUpstreams implements Connections {
 
   /** Whether the call would use a process of its own. One of a session does even after that process has moved. */
   hasProcessFor(call: Call): boolean {
-    const { server, clients, table } = this.options
+    const { clients, table } = this.options
     const client = call.origin && clients.find(call.origin.session)
-    if (server.isolation !== 'principal' && !!client && this.#isIsolated(client)) return true
+    if (!this.main.sharing.keepsUserState && !!client && this.#isIsolated(client)) return true
     return table.find(this.users.keyOf(call), this) !== undefined
   }
 
@@ -287,7 +275,7 @@ export class ServerUpstreams implements Connections {
     if (client === undefined || !this.#wasReady) return
     if (!this.#isIsolated(client)) return this.main.adopt(session)
     if (client.pins.get(server.name) !== node || !isSubscribed(client, server.name)) return
-    const key = server.isolation === 'principal' ? processes?.ownerOf(server.name, sessionKeyOf(session)) : null
+    const key = this.main.sharing.keepsUserState ? processes?.ownerOf(server.name, sessionKeyOf(session)) : null
     if (key === undefined) return
     const owner = key === null ? sessionOwner(session, client) : callerOwner(server, key, version)
     table.adopt(this, owner, session)
@@ -308,8 +296,8 @@ export class ServerUpstreams implements Connections {
   async #perform(call: Call, sending: Sending): Promise<Outcome> {
     const { origin } = call
     const { clients, server, table, pool } = this.options
-    const { isolation } = this.main.status
-    const needsClient = isolation !== 'shared' || sessionStateMethods.has(call.method)
+    const sharing = this.#sharing
+    const needsClient = isolatesAnySession(sharing.isolation) || sessionStateMethods.has(call.method)
     let client: ClientSession | OperatingError | null = null
     // A question must find the session of its call, which may have begun on another node a moment ago.
     if (origin !== null && (needsClient || this.#asks))
@@ -317,7 +305,7 @@ export class ServerUpstreams implements Connections {
     if (sending.cancelled.aborted) return { kind: 'cancelled' }
     if (client instanceof OperatingError)
       return needsClient ? { kind: 'rejected', error: client } : this.#callMain(call, sending)
-    const owner = ownerOf(this.options, isolation, call, client) ?? this.#credentialOwnerOf(call)
+    const owner = ownerOfCall(this.options, sharing, call, client)
     if (owner === null) return this.#callMain(call, sending)
     // A session's record does not name its credential, so its subscriptions are restored on the main connection.
     if (owner.kind === 'credential' && origin !== null) this.main.sessions.release(origin.session)
@@ -339,22 +327,10 @@ export class ServerUpstreams implements Connections {
     }
   }
 
-  /** Null if a call without a connection of its own uses the main one. */
-  #credentialOwnerOf({ context, modernHeaders }: Call): Owner | null {
-    const { latest, account, version, featureLevel } = this.options
-    if (!context?.principal || account !== undefined) return null
-    const hasSessions = this.main.status.isolation === 'session' && modernHeaders === undefined
-    const isSeparate =
-      separatesCredentials(latest(), { hasSessions }) && (featureLevel?.() ?? Infinity) >= levelOf.separateUsers
-    return isSeparate ? credentialOwner(callerKeyOf(context), version) : null
-  }
-
-  /** See `Users`. */
-  #keyOf(call: Call): string {
-    const { server, clients, links } = this.options
-    const client = call.client ?? (call.origin && clients.find(call.origin.session))
-    const credential = client && this.#isIsolated(client) ? null : this.#credentialOwnerOf(call)
-    return credential?.key ?? ownerKeyOf(server, call, links.era === 'modern')
+  /** A connection with forwarded headers already belongs to one caller. */
+  get #sharing(): Sharing {
+    const { sharing } = this.main
+    return this.options.account && sharing.separatesCredentials ? { ...sharing, separatesCredentials: false } : sharing
   }
 
   #callMain(call: Call, sending: Sending): Promise<Outcome> {
@@ -385,7 +361,7 @@ export class ServerUpstreams implements Connections {
   }
 
   get #isOfSessions(): boolean {
-    return this.main.status.isolation === 'session' && this.options.server.isolation !== 'principal'
+    return this.main.sharing.by === 'session'
   }
 
   /**
@@ -394,8 +370,8 @@ export class ServerUpstreams implements Connections {
    * tools are read-only and `trustsHints` is set.
    */
   readonly keepsState = ({ hasSession }: McpConnection, trustsHints = !this.options.latest().lostState): boolean => {
-    const { link, isolation } = this.options.server
-    if (link.kind !== 'stdio') return isolation !== 'auto' && (hasSession || link.kind === 'in-process')
+    const { transport, isInferred } = this.main.sharing
+    if (transport !== 'stdio') return !isInferred && (hasSession || transport === 'in-process')
     return !trustsHints || this.#isOfSessions || this.#writingTools.size > 0
   }
 
@@ -409,7 +385,7 @@ export class ServerUpstreams implements Connections {
   bindingOf(owner: string, call: Call): LostStateTracker | undefined {
     const { processes, server, latest } = this.options
     // Where calls without a session are balanced, every call may find another process.
-    if (processes === undefined || (server.isolation !== 'session' && effectiveAffinity(latest()) === 'none'))
+    if (processes === undefined || (!this.main.sharing.keepsSessionState && effectiveAffinity(latest()) === 'none'))
       return undefined
     const use = { server: server.name, owner, client: clientKeyOf(call) }
     const trustsHints = trustsReadOnlyHints(latest(), call)

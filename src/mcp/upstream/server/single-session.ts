@@ -6,9 +6,9 @@ import { isSubscribed } from '../connection/clients.ts'
 import { isUnknownTask, lostTask } from '../connection/lost-state.ts'
 import type { Audience, McpConnection } from '../connection/mcp-connection.ts'
 import type { InFlightCall } from '../connection/requests.ts'
+import { declares } from '../connection/handshake.ts'
 import { listsChangedBy, type ListKind } from '../listings/listings.ts'
 import type { Sending } from './connection-loop.ts'
-import { declares } from './isolation-of.ts'
 import type { ServerOptions } from './server-upstreams.ts'
 
 /**

@@ -3,10 +3,9 @@
  * files. This file detects such changes, so that the trust rule (../trust.ts) can check who makes them.
  */
 import { readingsOf } from '../../../../mcp/upstream/listings/listing-filter.ts'
-import { isPersonal } from '../../../../model/server/credential-references.ts'
 import type { ReachKey } from '../../../../model/server/server-keys.ts'
 import type { ServerPolicy } from '../../../../model/server/server-policy.ts'
-import { hasSandboxPerPrincipal } from '../../../../model/server/step-directory.ts'
+import { sharingOf } from '../../../../model/server/sharing.ts'
 import { sameValue } from '../../../../std/same-value.ts'
 import { covers, mayOverlap } from './patterns.ts'
 import type { Entry } from './server-rule.ts'
@@ -86,23 +85,24 @@ function stopsAsking({ before, after }: AccessChange): Effect {
     : undefined
 }
 
-/** An exclusive command has one process under `auto`. A personal server keeps its accounts apart in any case. */
+/** How firmly the entry keeps callers apart. A personal server keeps its accounts apart in any case. */
 function separationOf(policy: ServerPolicy): number {
-  const { isolation, transport, placement } = policy
-  if (isolation === 'principal' || isolation === 'session') return 2
-  return isPersonal(policy) || (isolation === 'auto' && !(transport === 'stdio' && placement.exclusive)) ? 1 : 0
+  const { keepsUserState, keepsSessionState, isPersonal, isInferred } = sharingOf(policy)
+  if (keepsUserState || keepsSessionState) return 2
+  return isPersonal || isInferred ? 1 : 0
 }
 
 function sharesFiles({ before, after }: AccessChange): Effect {
   const hasOwnFiles = (policy: ServerPolicy): boolean =>
-    hasSandboxPerPrincipal(policy) || (!!policy.package && (policy.isolation === 'principal' || isPersonal(policy)))
+    Boolean(policy.sandbox || policy.package) && sharingOf(policy).hasFilesPerUser
   return hasOwnFiles(before.policy) && !hasOwnFiles(after.policy)
     ? 'stop keeping its users apart, and let them share their files'
     : undefined
 }
 
 function mayShareSessions({ after: { policy } }: AccessChange, isChanged: boolean): Effect {
-  return isChanged && policy.isolation === 'auto' && !isPersonal(policy)
+  const { isDeclared, isPersonal } = sharingOf(policy)
+  return isChanged && !isDeclared && !isPersonal
     ? 'decide anew which sessions share a connection under isolation: auto'
     : undefined
 }
