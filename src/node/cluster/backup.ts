@@ -41,12 +41,15 @@ async function startSchedule(parts: Parts<'cluster' | 'consensus' | 'blobs'>, di
   const { node, config, cluster, consensus, disk, stops, clock, log } = parts
   const { parseSchedule } = await import('../../features/cluster/backup/schedule.ts')
   const { BackupFolder } = await import('../../features/cluster/backup/backup-folder.ts')
+  const { BackupMount } = await import('../../features/cluster/backup/backup-mount.ts')
   const scheduling = await import('../../features/cluster/backup/scheduled-backups.ts')
   const { freeBytes } = await import('../../cluster/storage/disk-space.ts')
   const schedule = parseSchedule(config.backup.schedule, clock.now())
+  const mount = new BackupMount(dir, config.node.dataDir)
   // The node serves without its backups, and the first attempt raises the alert.
-  await disk.files
-    .mkdir(dir, { recursive: true, mode: 0o700 })
+  await mount
+    .require()
+    .then(() => disk.files.mkdir(dir, { recursive: true, mode: 0o700 }))
     .catch((error: unknown) => log.error('backup-failed', { error }))
   const backups = new scheduling.ScheduledBackups({
     node,
@@ -58,6 +61,7 @@ async function startSchedule(parts: Parts<'cluster' | 'consensus' | 'blobs'>, di
       spareBytes: Math.max(2 * config.consensus.reserveBytes, spareBytesMin),
       freeBytes,
       mayCreate: entryOf(config.node.dataDir, dir) !== null,
+      mount,
     }),
     origin() {
       const { clusterId } = consensus.status()

@@ -7,6 +7,7 @@ import path from 'node:path'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { realFiles, syncFolder } from '../../../std/os/files.ts'
 import { mebibytes } from '../../../std/text/bytes.ts'
+import type { BackupMount } from './backup-mount.ts'
 import type { ExportedBackup } from './export.ts'
 import { verifyWritten, writeParts } from './snapshot-file.ts'
 
@@ -31,6 +32,7 @@ export type BackupFolderOptions = {
   readonly freeBytes: (folder: string) => Promise<number>
   /** Whether to create a missing folder again. A running sandbox could see one that is outside the data directory. */
   readonly mayCreate: boolean
+  readonly mount: Pick<BackupMount, 'require' | 'remember'>
 }
 
 /** Others write to the disk too, so its free space is checked again after this much. */
@@ -119,9 +121,12 @@ export class BackupFolder {
   }
 
   async #own(): Promise<(Omit<SavedBackup, 'isComplete'> & { cluster: string; ending: string })[]> {
-    const { dir, node, mayCreate } = this.#options
+    const { dir, node, mayCreate, mount } = this.#options
+    await mount.require()
     if (mayCreate) await mkdir(dir, { recursive: true, mode: 0o700 })
-    return (await readdir(dir)).flatMap((name) => {
+    const names = await readdir(dir)
+    await mount.remember()
+    return names.flatMap((name) => {
       const {
         node: writer,
         time: stamp = '',

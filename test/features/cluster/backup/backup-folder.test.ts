@@ -24,6 +24,7 @@ const folder = (options = {}) =>
     spareBytes: 1000,
     freeBytes: async () => 1e9,
     mayCreate: false,
+    mount: { async require() {}, async remember() {} },
     ...options,
   })
 
