@@ -202,7 +202,7 @@ it('one admin remains when two revoke each other at once, unless it is forced', 
     expect(await principalOf(cluster, keys[last])).toBeUndefined()
   }))
 
-it('a new key says what its name takes over, and a fresh one gets none of it', () =>
+it('a new key takes over from an earlier one of its name only if it is told to', () =>
   simulate({ nodes: 1, config }, async (cluster) => {
     const setCredential = async (key) => (await cluster.send(key, 'PUT /credentials/db', { value: 'secret' })).status
     expect(await setCredential(await keyFor(cluster, 'bob', 'operator'))).toBe(200)
@@ -219,5 +219,6 @@ it('a new key says what its name takes over, and a fresh one gets none of it', (
     expect(await successor((fields) => cluster.admin('POST /keys', { ...fields, fresh: true }))).toEqual([[], 403])
     expect(await successor(invited)).toEqual([[], 403])
     expect(await successor((fields) => invited({ ...fields, fresh: false }))).toEqual([left, 200])
-    expect(await successor((fields) => cluster.admin('POST /keys', fields))).toEqual([left, 200])
+    expect(await successor((fields) => cluster.admin('POST /keys', fields))).toEqual([[], 403])
+    expect(await successor((fields) => cluster.admin('POST /keys', { ...fields, fresh: false }))).toEqual([left, 200])
   }))

@@ -111,7 +111,7 @@ it("ends a one-off run with its key, and leaves a stored workflow's run to the n
     const stored = await cluster.must(ada, 'POST /workflows/later/runs', {})
     await cluster.time.sleep(1000)
     await cluster.admin('DELETE /keys/ada')
-    const { key } = await cluster.admin('POST /keys', { name: 'ada', roles: ['client'] })
+    const { key } = await cluster.admin('POST /keys', { name: 'ada', roles: ['client'], fresh: false })
 
     expect([(await ended(oneOff.id)).status, (await ended(stored.id)).status]).toEqual(['cancelled', 'succeeded'])
     const { runs } = await cluster.admin('GET /runs?workflow=inner')

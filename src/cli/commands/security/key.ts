@@ -105,8 +105,11 @@ async function create({ terminal, client, options, report }: Invocation<CreateOp
   report(await client.call(keyCreate, { name, roles: options.role, expiresInMs, fresh }), (created) => {
     terminal.stdout.write(`${created.key}\n`)
     say(terminal, `created key ${name} (expires: ${expiryText(created)}); store it now, because it is not shown again`)
-    if (fresh) say(terminal, `it takes over nothing, and its principal is ${created.principal}`)
-    sayHoldings(terminal, 'unlike a key with --fresh, it takes over from an earlier key', created.takesOver)
+    if (created.principal !== `key:${name}`)
+      say(terminal, `it takes over nothing, and its principal is ${created.principal}`)
+    sayHoldings(terminal, 'it takes over from an earlier key', created.takesOver)
+    if (fresh === undefined)
+      sayHoldings(terminal, 'only a key with --take-over gets what an earlier one has left', created.declines)
     for (const warning of created.warnings ?? []) warn(terminal, warning)
   })
 }

@@ -44,16 +44,18 @@ export function handleKeys(operations: OperationRegistry, ports: KeyPorts): void
   operations.register(keyCreate, async ({ name, roles, expiresInMs, fresh }, { request, timeoutMs }) => {
     await state.barrier(timeoutMs)
     checkGrantable(access, roles)
-    const warnings = fresh ? [] : await ports.lapsedFileWarnings(name, `key:${name}`)
+    const left = heldByName(holdings, `key:${name}`)
+    const isFresh = fresh ?? left.length > 0
     const key = drawKey(random)
     const createdAt = clock.now()
     const expiresAt = expiresInMs === undefined ? null : createdAt + expiresInMs
     const record = { name, roles, hash: sha256Hex(key), createdAt, createdBy: request.principal?.id ?? '', expiresAt }
-    const result = await state.propose(fresh ? 'createFreshKey' : 'createKey', record, { timeoutMs })
+    const view = keyView({ ...record, isFresh: isFresh || undefined })
+    const warnings = fresh ? [] : await ports.lapsedFileWarnings(name, view.principal)
+    const result = await state.propose(isFresh ? 'createFreshKey' : 'createKey', record, { timeoutMs })
     if (result === 'name-taken') throw nameTaken(name)
     if (result === 'full') throw tooManyKeys()
-    const view = keyView({ ...record, isFresh: fresh || undefined })
-    return { ...view, key, takesOver: heldByName(holdings, view.principal), warnings }
+    return { ...view, key, takesOver: isFresh ? [] : left, declines: isFresh ? left : [], warnings }
   })
 
   operations.register(keyList, async (page) => {

@@ -86,9 +86,17 @@ export const keyCreate = defineOperation({
       name,
       roles: roleNames,
       expiresInMs: keyLifeMs.optional().describe('Default: the key does not expire.'),
-      fresh: z.boolean().optional().describe('Take over nothing from earlier keys of this name.'),
+      fresh: z
+        .boolean()
+        .optional()
+        .describe('Take over nothing from earlier keys of this name. Default: true if they have left anything.'),
     }),
-  output: () => keyWithSecret.extend({ takesOver: holdings, warnings: strings.optional() }),
+  output: () =>
+    keyWithSecret.extend({
+      takesOver: holdings,
+      declines: holdings.describe('What earlier keys of the name have left, and a fresh key does not get.'),
+      warnings: strings.optional(),
+    }),
   permission: 'admin',
   needsPermissionItself: true,
   mutates: true,
