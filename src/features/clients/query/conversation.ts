@@ -247,6 +247,7 @@ const replySchema = z.object({
   truncated: z.boolean().optional(),
   providerMessage: z.unknown().optional(),
   warning: z.string().optional(),
+  isPromptCut: z.boolean().optional(),
 })
 
 /** Returns the reply without the model's thoughts. Throws `generation-failed`, unless the request was aborted. */

@@ -53,6 +53,8 @@ export type ModelReply = {
   readonly providerMessage?: unknown
   /** Added to the warnings of the query. */
   readonly warning?: string | undefined
+  /** The model has seen only a part of the prompt, as `warning` says. A model step fails, unless it has `truncate`. */
+  readonly isPromptCut?: boolean | undefined
 }
 
 /** `arguments` is an object or its JSON text. */

@@ -3,7 +3,7 @@ import { z } from 'zod'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { asJsonText, jsonScalarAt } from '../../../std/json/json-text.ts'
 import { markedMessage } from './cache-breakpoint.ts'
-import { cutWarning } from './cut-warning.ts'
+import { signsOfCut } from './cut-warning.ts'
 import type { ModelMessage, ModelReply, ModelRequest } from './model.ts'
 
 /**
@@ -59,7 +59,7 @@ export function replyOf(body: unknown, sent: string): ModelReply | null {
     truncated:
       [data, ...output].some((each) => each.status === 'incomplete') || isAtTokenLimit(sent, data.usage?.output_tokens),
     providerMessage: output,
-    warning: cutWarning(sent, data.usage?.input_tokens ?? 0),
+    ...signsOfCut(sent, data.usage?.input_tokens ?? 0),
   }
 }
 

@@ -74,6 +74,8 @@ async function askWithTools(request: TurnRequest, ports: TurnPorts): Promise<Tur
   const { text, toolCalls = [], truncated, providerMessage, warning } = reply
   if (truncated === true)
     throw generationFailed(`the model's reply was truncated; ${warning ?? 'raise its output token limit'}`)
+  if (reply.isPromptCut === true && !request.truncate)
+    throw generationFailed(`${warning ?? 'the prompt was cut'}; to accept a cut prompt, set model.truncate`)
   if (warning !== undefined) ports.log.warn('model-warning', { warning })
   if (toolCalls.length > roundCallsMax)
     throw generationFailed(`the model requested ${toolCalls.length} calls at once; the limit is ${roundCallsMax}`)

@@ -11,9 +11,9 @@ afterAll(() => endpoint.close())
 
 const inputSchema = { properties: { $filter: { items: { properties: { 'a[b]': {} } } } }, required: ['$filter'] }
 
-function ask({ earlier = [], truncate = false, llm = {}, ...ports } = {}) {
+function ask({ prompt = 'Hi', earlier = [], truncate = false, llm = {}, ...ports } = {}) {
   return askForTurn(
-    { prompt: 'Hi', system: '', tools: ['s__find'], earlier, truncate, isLast: false },
+    { prompt, system: '', tools: ['s__find'], earlier, truncate, isLast: false },
     {
       llm: () => llmSection.parse({ baseUrl: endpoint.baseUrl, model: 'm', ...llm }),
       entries: [{ name: 's__find', text: JSON.stringify({ inputSchema }) }],
@@ -99,4 +99,33 @@ it('shortens a result of a tool only if the step allows that', async () => {
   await expect(seen(96_000, false)).rejects.toThrow(/query\.contextCharsMax \(10000\).*model\.truncate/)
   expect(await seen(8000, false)).toMatch(/xERROR$/)
   expect(await seen(96_000, true)).toMatch(/\[truncated\]$/)
+})
+
+function askCounted(
+  chars: number,
+  tokens: number | undefined,
+  { truncate = false, text = 'The quick brown fox. ' } = {},
+) {
+  endpoint.script({ body: { ...says('done').body, object: undefined, usage: { prompt_tokens: tokens } } })
+  return ask({ prompt: text.repeat(chars / text.length), truncate })
+}
+
+it.each([2048, 2050, 4096])('fails if the server has cut the prompt to %i tokens, unless it may', async (tokens) => {
+  await expect(askCounted(40_000, tokens)).rejects.toThrow(/OLLAMA_CONTEXT_LENGTH.*model\.truncate/)
+  expect((await askCounted(40_000, tokens, { truncate: true })).warning).toContain('probably cut')
+})
+
+it.each([
+  ['a short prompt', 100, 30],
+  ['a long one', 40_000, 9000],
+  ['one whose count is a power of two by chance', 18_000, 4096],
+  ['long words with such a count', 25_000, 4096],
+  ['an endpoint without counts', 40_000, undefined],
+  ['an endpoint that counts nothing', 40_000, 0],
+  ['an endpoint that leaves out cached tokens', 40_000, 300],
+  ['an indented text', 40_000, 2048, `${' '.repeat(40)}a = 1\n`],
+  ['a table with rules', 40_000, 2048, `|${'-'.repeat(40)}|ab\n`],
+  ['a text with a token for each character', 8000, 8192, '天地玄黄'],
+])('accepts %s', async (_, chars, tokens, text) => {
+  expect((await askCounted(chars, tokens, { text })).text).toBe('done')
 })
