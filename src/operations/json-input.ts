@@ -4,11 +4,10 @@ import { refusingOverBudget } from '../model/over-budget.ts'
 import { parseExact } from '../std/json/exact-json.ts'
 import {
   exactNumberLimit,
-  exceededLimit,
   jsonBudget,
   JsonLimitError,
   measureJson,
-  type JsonBudget,
+  refuseFarTooManyValues,
 } from '../std/json/json-budget.ts'
 import { jsonMembers, jsonWidth, sliceJson, type JsonText } from '../std/json/json-text.ts'
 import type { Operation } from './operation.ts'
@@ -19,18 +18,9 @@ export type JsonField = readonly [name: string, text: JsonText]
 /** No operation has nearly as many. */
 const fieldsMax = 200
 
-/** Twice the budget, so that an input which is only just over it gets the error that names its field. */
-const wholeInputBudget: JsonBudget = { bytes: Infinity, values: 2 * jsonBudget.values, depth: 100_000 }
-
-/**
- * Checking the syntax of a text and finding its fields both read all of it. So call this first: it stops as soon as it has
- * counted far too many values. It allows any text if the operation has raw fields, whose values do not count.
- */
+/** Call this first. It allows any text if the operation has raw fields, whose values do not count. */
 export function refuseTooManyValues({ rawFields = [] }: Operation, subject: string, text: string): void {
-  if (rawFields.length > 0 || text.length < 2 * wholeInputBudget.values) return
-  refusingOverBudget(subject, () => {
-    if (exceededLimit(text, wholeInputBudget)?.limit === 'values') throw new JsonLimitError('values', jsonBudget.values)
-  })
+  if (rawFields.length === 0) refusingOverBudget(subject, () => refuseFarTooManyValues(text))
 }
 
 /** The members of a JSON object. */

@@ -34,9 +34,13 @@ export async function readRawRequest(
   return { body: await readBytes(incoming, bytesMax, allowance), headers, query, address }
 }
 
+/** It counts the values before it checks the syntax, because counting stops at the limit. */
 export function parseBody(text: string): unknown {
-  const json = checkedJson(text)
-  return refusingOverBudget('the request body', () => parseJson(json))
+  try {
+    return refusingOverBudget('the request body', () => parseJson(text))
+  } catch (error) {
+    throw error instanceof SyntaxError ? notJson(text) : error
+  }
 }
 
 /** Leaves the connection open when the reader stops early, so that the client receives the reason. */
@@ -53,7 +57,11 @@ export async function* streamBody(incoming: IncomingMessage): AsyncGenerator<Uin
 
 export function checkedJson(text: string): JsonText {
   if (isJson(text)) return asJsonText(text)
-  throw new OperatingError('bad-request', `the request body is ${text === '' ? 'empty; expected' : 'not valid'} JSON`)
+  throw notJson(text)
+}
+
+function notJson(text: string): OperatingError {
+  return new OperatingError('bad-request', `the request body is ${text === '' ? 'empty; expected' : 'not valid'} JSON`)
 }
 
 function readBytes(incoming: IncomingMessage, bytesMax: number, allowance: BodyAllowance | undefined): Promise<Buffer> {

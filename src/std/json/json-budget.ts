@@ -69,6 +69,18 @@ export function exceededLimit(text: string, budget: JsonBudget = jsonBudget): Js
   }
 }
 
+/** Twice the budget, so that a text which is only just over it gets the error that names its field. */
+const farOverBudget: JsonBudget = { bytes: Infinity, values: 2 * jsonBudget.values, depth: 100_000 }
+
+/**
+ * Checking the syntax of a text reads all of it. So call this before that: it throws JsonLimitError as soon as it has
+ * counted far too many values.
+ */
+export function refuseFarTooManyValues(text: string): void {
+  if (text.length >= 2 * farOverBudget.values && exceededLimit(text, farOverBudget)?.limit === 'values')
+    throw new JsonLimitError('values', jsonBudget.values)
+}
+
 /** A character is at most one level, and never counts as this many bytes or values. */
 const unitsPerCharacterMax = 16
 

@@ -2,6 +2,8 @@ import { Readable } from 'node:stream'
 import { expect, it } from 'vitest'
 import { z } from 'zod'
 import { InputReader } from '../../../src/api/http/operation-input.ts'
+import { parseBody } from '../../../src/api/http/request-body.ts'
+import { eventOf } from '../../../src/features/workflows/webhooks/payload.ts'
 
 function read(body: string, more = {}) {
   const input = z.strictObject({ inputs: z.unknown() })
@@ -21,4 +23,14 @@ it('stops counting the values of a body before it reaches the broken end', async
 it('does not count the values of a raw field, or the commas of a text', async () => {
   expect(await read(`${list(3_000_000)}0]}`, { rawFields: ['inputs'] })).toHaveProperty('inputs.text')
   expect((await read(JSON.stringify({ inputs: ','.repeat(5_000_000) }))).inputs).toHaveLength(5_000_000)
+})
+
+it("stops as early in a body for the library's server", () => {
+  expect(() => parseBody(`${list(3_000_000)}broken`)).toThrow('exceeds the limit of 1000000 values')
+  expect(() => parseBody(`${list(3)}broken`)).toThrow('is not valid JSON')
+})
+
+it('stops as early in the delivery of a webhook', () => {
+  const request = { body: Buffer.from(`${list(3_000_000)}broken`), headers: {} }
+  expect(() => eventOf({}, { scheme: {}, request }, 0)).toThrow('exceeds the limit of 1000000 values')
 })

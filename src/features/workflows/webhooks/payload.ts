@@ -1,9 +1,11 @@
 /** Turns a verified request into the key and the inputs of a run. */
 import { isUtf8 } from 'node:buffer'
 import { CostBudget, costMax, ValueError } from '../../../expressions/budget.ts'
+import { withinBudget } from '../../../expressions/value.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RawRequest } from '../../../operations/raw-request.ts'
 import { isObject } from '../../../std/is-object.ts'
+import { refuseFarTooManyValues } from '../../../std/json/json-budget.ts'
 import { isJson } from '../../../std/json/json-syntax.ts'
 import { ValueReader } from '../core/value-reader.ts'
 import { evaluateKey, keyExpectation, keyText } from '../definition/key.ts'
@@ -71,10 +73,12 @@ function bodyOf({ scheme, request: { body, headers }, parts }: Payload, undecoda
   if (text.trim() === '') return {}
   const type = headers['content-type'] ?? ''
   const isForm = /^application\/x-www-form-urlencoded\b/i.test(type)
+  const startsAsJson = /^\s*[{[]/.test(text)
+  if (startsAsJson) withinBudget(() => refuseFarTooManyValues(text))
   const isJsonText = isJson(text)
   if ((isJsonText || !isForm) && !isUtf8(body)) throw new ValueError('it is not valid UTF-8')
   if (isJsonText) return new ValueReader().parse(text)
-  if (/json/i.test(type) || /^\s*[{[]/.test(text)) throw new ValueError('it is not valid JSON')
+  if (/json/i.test(type) || startsAsJson) throw new ValueError('it is not valid JSON')
   if (!isForm)
     throw new OperatingError(
       'unsupported-media-type',
