@@ -34,7 +34,8 @@ it('installs once, and has every node fetch the result', async () => {
 it('warns of data beside the code, and moves it into a volume that is added', async () => {
   await run('notes', `fs.writeFileSync(here + 'data', 'kept')`, { tool: 'write' })
   expect((await server('show', 'notes')).stdout).toContain('it writes files beside its code (data)')
-  expect((await server('restart', 'notes')).stderr).toMatch(/a restart moves it .* beside its code \(data\)/)
+  expect((await server('restart', 'notes')).stderr).toMatch(/not resolved again, because .* beside its code \(data\)/)
+  expect((await server('update', 'notes')).stderr).toMatch(/if there is a newer package.*nothing was changed/s)
   expect(await server('update', 'notes', '--volume')).toMatchObject({ code: 0 })
   expect(await run('notes', state)).toEqual(['1.0.0', '1.0.0', 'kept'])
   expect((await api(running(), 'GET /servers/notes')).body.warnings).toEqual([])

@@ -6,7 +6,14 @@ import type { ConfiguredServer } from '../../../model/server/configured-server.t
 import { ownDirectoryPrefix } from '../../../model/server/package.ts'
 import { isWithin } from '../../../model/server/sandbox.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
-import { hasUserVolumes, unusedVolume, volumeReference, volumeVariable } from '../../../model/server/volume.ts'
+import {
+  hasUserVolumes,
+  leavesFilesBehind,
+  unusedFilesText,
+  unusedVolume,
+  volumeReference,
+  volumeVariable,
+} from '../../../model/server/volume.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import { readFilesBesideCode, readUnstoredCode, type UnstoredCode } from '../packages/views.ts'
 import { asNull } from './diagnostics.ts'
@@ -29,6 +36,12 @@ export type DataWarningParts = StoredVolumes & {
 
 /** The first words of the warning about files that a newer package would not get. */
 export const besideCode = 'it writes files beside its code'
+
+/** For the plan of an update that looks for a newer package. `warnings` are those that the plan has so far. */
+export function newerPackageWarnings({ name, volume }: ConfiguredServer, warnings: readonly string[]): string[] {
+  if (volume || warnings.some(leavesFilesBehind) || !warnings.some((each) => each.startsWith(besideCode))) return []
+  return [`if there is a newer package, ${unusedFilesText(name, 'the files beside its code', false)}`]
+}
 
 /** The first words of the warning about files in a folder that the operator has chosen. */
 export const inHostFolder = 'it writes to a folder in its sandbox.write'

@@ -10,10 +10,11 @@ import { historyView } from '../rollout/history.ts'
 import { changedVersionsOf, type ReadBlob } from '../packages/changed-versions.ts'
 import { serverHistory } from '../rollout/operations.ts'
 import { isGuessWarning } from '../../../model/secrets.ts'
-import { besideCode } from './data-warnings.ts'
+import { besideCode, newerPackageWarnings } from './data-warnings.ts'
 import { isReplicasWarning } from './warnings.ts'
 import type { RequestContext } from '../../../model/identity/principal.ts'
 import type { RegistryChanges } from '../registry/changes.ts'
+import { asksForLatest, isFloating } from '../registry/package-changes.ts'
 import { notFound } from '../registry/errors.ts'
 import { isSettled, serverAdd, serverRemove, serverRestart, serverUpdate, type ServerView } from './operations.ts'
 import {
@@ -100,7 +101,10 @@ export function handleServerChanges(
     if (dryRun === true) {
       const revision = await changes.preview(name, patch, context)
       const { plan, warnings } = await affected.forecast(revision)
-      return { ...(await preview(queries, name, [...revision.warnings, ...warnings])), rolloutId: null, plan }
+      const shown = await preview(queries, name, [...revision.warnings, ...warnings])
+      const resolvesAgain = isFloating(revision.server) && asksForLatest(registry, revision)
+      const atRisk = resolvesAgain ? newerPackageWarnings(revision.server, shown.warnings) : []
+      return { ...shown, warnings: [...shown.warnings, ...atRisk], rolloutId: null, plan }
     }
     const changed = await changes.update(name, patch, context)
     if (patch.disabled === true) await withdrawn(name, context)
@@ -146,10 +150,8 @@ export function handleServerChanges(
   operations.register(serverRestart, async ({ name, rolling = false }, context) => {
     const before = views.registry.entries.get(name)?.package ? await queries.show(name) : undefined
     const rolloutId = await changes.restart(name, rolling, context)
-    const resolving = await changes.resolveAgain(name, context)
-    const atRisk = resolving.resolving ? (before?.warnings ?? []).filter((each) => each.startsWith(besideCode)) : []
-    if (atRisk.length > 0)
-      resolving.warnings = atRisk.map((each) => `a restart moves it to a newer package if there is one, and ${each}`)
+    const atRisk = before?.warnings.find((each) => each.startsWith(besideCode))
+    const resolving = await changes.resolveAgain(name, context, atRisk)
     const stale = await changedEntries(name)
     if (stale.length > 0) resolving.warnings = [...stale, ...(resolving.warnings ?? [])]
     return { name, restarting: true, ...(rolling && { rolloutId }), ...resolving }

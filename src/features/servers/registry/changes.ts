@@ -248,8 +248,13 @@ export class RegistryChanges {
 
   /**
    * After a restart, repeats a failed install, or looks for a newer package. Returns nothing for a server without one.
+   * `filesAtRisk` is the warning about files that a newer package would not get. With it, the server keeps its package.
    */
-  async resolveAgain(name: string, { request }: Write): Promise<{ resolving?: boolean; warnings?: string[] }> {
+  async resolveAgain(
+    name: string,
+    { request }: Write,
+    filesAtRisk?: string,
+  ): Promise<{ resolving?: boolean; warnings?: string[] }> {
     const registry = this.#registry
     const entry = registry.entries.get(name)
     const { upload, install } = entry?.policy.package ?? {}
@@ -260,6 +265,8 @@ export class RegistryChanges {
     const resolved = entry.resolve()
     const server = 'server' in resolved ? resolved.server : undefined
     if (server !== undefined && !isFloating(server)) return { resolving: false }
+    if (filesAtRisk !== undefined)
+      return { resolving: false, warnings: [`its package was not resolved again, because ${filesAtRisk}`] }
     const registered = entry.source === 'api' ? registry.state.tables.registered.get(name) : undefined
     const written = registered && openEntry(name, registered, registry)
     const subject = written ? { server: entry.policy, written, stored: written } : maySeeSecrets(registry, name)
