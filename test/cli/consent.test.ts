@@ -7,7 +7,9 @@ import { ReadStream } from 'node:tty'
 import type { Command } from 'commander'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { confirmPlan } from '../../src/cli/apply/consent.ts'
-import { orphanWarnings } from '../../src/features/workflows/core/memory/orphans.ts'
+import { confirmRestart } from '../../src/cli/commands/cluster/drain-warnings.ts'
+import { memoryUseOf, orphanWarnings } from '../../src/features/workflows/core/memory/orphans.ts'
+import { endedSecretText } from '../../src/features/workflows/webhooks/secrets.ts'
 import { unusedFilesText, unusedVolume } from '../../src/model/server/volume.ts'
 import { commandTree } from './command-tree.ts'
 import { FakeNode, refuse, runAgainst } from './fake-node.ts'
@@ -201,6 +203,7 @@ describe('apply', () => {
     ['also adds one that does not', { ...forecast(deleted), pruned: [w], ...adding({}) }],
     ['leaves files behind', forecast(leftFiles)],
     ['drops a remembered value', forecast('workflow w loses the remembered value "n"')],
+    ["ends a webhook's secret", forecast(`after this change, ${endedSecretText('w')}`)],
     ['lifts a rule', { liftedRules: ['deny restricts get'] }],
   ])('needs --yes if it %s', async (_, losses) => {
     expect([await confirm(losses, false), await confirm(losses, true)]).toEqual([
@@ -209,10 +212,59 @@ describe('apply', () => {
     ])
   })
 
+  const workflow = (steps: object, more = {}) => memoryUseOf({ steps, remember: { n: '1' }, ...more })
+  const send = { tool: 't', once: 'item.id' }
+  it.each([
+    ['changes nothing', workflow({ send })],
+    ['calls another tool', workflow({ send: { ...send, tool: 'u' } })],
+    ['has other arguments', workflow({ send: { ...send, arguments: { to: 'ada' } } })],
+    ['gets another step with once', workflow({ send, log: send })],
+    ['gets a step before it', workflow({ read: { tool: 'r' }, send })],
+    ['puts its key into braces', workflow({ send: { ...send, once: '${{ item.id }}' } })],
+    ['writes its key in the long form', workflow({ send: { ...send, once: { key: ' item.id ' } } })],
+    ['gets a finally step', workflow({ send }, { finally: { clean: { tool: 'c' } } })],
+    ['remembers another value too', workflow({ send }, { remember: { n: '1', m: '2' } })],
+    ['computes its value in another way', workflow({ send }, { remember: { n: '2' } })],
+  ])('needs no consent if a workflow with a memory %s', (_, next) => {
+    expect(orphanWarnings('w', workflow({ send }), next)).toEqual([])
+  })
+
   it.each([{}, adding({ once: 'item' }), forecast('workflow parent calls w')])(
     'needs no consent for %j',
     async (losses) => {
       expect(await confirm(losses, false)).toBe('applied')
     },
   )
+})
+
+describe('install', () => {
+  const s = [{ server: 's', reason: 'it writes notes.db' }]
+  const other = [{ server: 'other', reason: 'it moves' }]
+
+  function confirm(effects: object, yes = false) {
+    const output = { write: () => true }
+    const terminal = { stdout: output, stderr: output, env: {} }
+    const none = { moves: [], unavailable: [], losesData: [] }
+    return confirmRestart(terminal, 'n1', { ...none, ...effects }, { yes }).then(() => 'restarted', String)
+  }
+
+  it('needs --yes if a server moves without its files', async () => {
+    expect(await confirm({ moves: s, losesData: s })).toContain('add --yes')
+    expect(await confirm({ moves: s, losesData: s }, true)).toBe('restarted')
+  })
+
+  it.each([
+    ['there is no server', {}],
+    ['a server moves with its volume', { moves: s }],
+    ['several do', { moves: [...s, ...other] }],
+    ['a server is down meanwhile', { unavailable: s }],
+    ['one is down, and another moves', { unavailable: s, moves: other }],
+    ['a server with files waits for the node', { unavailable: s, losesData: s }],
+    ['it waits, and another moves', { unavailable: s, losesData: s, moves: other }],
+    ['a server with files runs on every node', { losesData: s }],
+    ['it does, and another moves', { losesData: s, moves: other }],
+    ['its files are only a guess', { ...plan(`${unusedVolume}, so`), moves: s }],
+  ])('needs no consent if %s', async (_, effects) => {
+    expect(await confirm(effects)).toBe('restarted')
+  })
 })

@@ -1,6 +1,7 @@
 /** Asks before a run of `quorate apply` loses something. The warnings have been printed with the plan. */
 import { isLostValueWarning, isOrphanWarning, memoryUseOf } from '../../features/workflows/core/memory/orphans.ts'
 import type { Definition } from '../../features/workflows/definition/schema.ts'
+import { endedSecretText } from '../../features/workflows/webhooks/secrets.ts'
 import { leavesFilesBehind } from '../../model/server/volume.ts'
 import { objectText } from '../printers/apply-plan.ts'
 import type { Terminal } from '../printers/terminal.ts'
@@ -26,6 +27,13 @@ export async function confirmPlan(terminal: Terminal, consent: Consent, plan: Lo
       consent,
       'As the warnings say, a workflow would lose a remembered value. Apply anyway?',
       'a workflow would lose a remembered value; to accept that, add --yes',
+    )
+  if (plan.consequences.some(({ name, text }) => name !== null && text.includes(endedSecretText(name))))
+    await requireConsent(
+      terminal,
+      consent,
+      "As the warnings say, a webhook's secret would end. Apply anyway?",
+      "a webhook's secret would end; apply with the key that the webhook runs as, or add --yes",
     )
   if (plan.liftedRules.length > 0)
     await requireConsent(

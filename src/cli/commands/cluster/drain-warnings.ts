@@ -5,14 +5,31 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { DrainPlan } from '../../../features/cluster/membership/schemas.ts'
 import { unusedVolume } from '../../../model/server/volume.ts'
 import { oneLine, warn, type Terminal } from '../../printers/terminal.ts'
-import { requireConsent } from '../../question.ts'
+import { requireConsent, type Consent } from '../../question.ts'
 
 /** Throws `change-refused`. That a server may write somewhere unseen is only a guess, which stops no drain. */
-export async function confirmLostData(terminal: Terminal, { losesData }: DrainPlan): Promise<void> {
+export async function confirmLostData(
+  terminal: Terminal,
+  { losesData }: DrainPlan,
+  consent: Consent = {},
+): Promise<void> {
   const losses = losesData.filter(({ reason }) => !reason.startsWith(unusedVolume))
   if (losses.length === 0) return
   for (const { server, reason } of losses) warn(terminal, oneLine(`server ${server} would lose data: ${reason}`))
-  await requireConsent(terminal, {}, 'Go on without that data?')
+  await requireConsent(terminal, consent, 'Go on without that data?')
+}
+
+/** For a node that restarts, and so drains itself. A server that does not move finds its files again afterwards. */
+export async function confirmRestart(
+  terminal: Terminal,
+  node: string,
+  plan: DrainPlan,
+  consent: Consent,
+): Promise<void> {
+  for (const { server, reason } of plan.unavailable)
+    warn(terminal, `server ${server} is down while ${node} restarts: ${reason}`)
+  const losesData = plan.losesData.filter(({ server }) => plan.moves.some((move) => move.server === server))
+  await confirmLostData(terminal, { ...plan, losesData }, consent)
 }
 
 /**

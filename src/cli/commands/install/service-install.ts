@@ -11,6 +11,7 @@ import { clientAt } from '../../client.ts'
 import { servicePlace } from '../../offline/stopped-node.ts'
 import { say, shellWord, warn, type Terminal } from '../../printers/terminal.ts'
 import { requireConsent } from '../../question.ts'
+import { confirmRestart } from '../cluster/drain-warnings.ts'
 import { writePrivateFile } from '../setup/place.ts'
 import { startServiceCommand } from '../setup/service.ts'
 import { adminKey, storedKey } from './admin-key.ts'
@@ -113,7 +114,9 @@ async function upgradeRunning(job: Job, { pid }: Unit, wanted: Wanted): Promise<
     // The data of a running node cannot always be read.
     refuseOldCluster(featureLevel, to.version)
     await confirmDowngrade(terminal, { from: status.version, to: to.version }, wanted.acceptsDowngrade)
-    await warnOfServers(terminal, own, node)
+    // A node that stops drains itself, so the plan of a drain shows what the restart costs.
+    const plan = await own.call(nodeDrain, { id: node, dryRun: true }).catch(() => null)
+    if (plan !== null) await confirmRestart(terminal, node, plan, { yes: wanted.acceptsDowntime })
     const needsConsent = isIndispensable(status)
     if (needsConsent) {
       warn(terminal, `the cluster has fewer than three voters, so it is down while ${node} restarts`)
@@ -122,15 +125,6 @@ async function upgradeRunning(job: Job, { pid }: Unit, wanted: Wanted): Promise<
     }
     await upgrade(ports, { ...wanted, node, acceptsDowntime: wanted.acceptsDowntime || needsConsent })
   })
-}
-
-/** A node that stops drains itself, so the plan of a drain shows what the restart costs. */
-async function warnOfServers(terminal: Terminal, own: ApiClient, id: string): Promise<void> {
-  const plan = await own.call(nodeDrain, { id, dryRun: true }).catch(() => null)
-  for (const { server, reason } of plan?.unavailable ?? [])
-    warn(terminal, `server ${server} is down while ${id} restarts: ${reason}`)
-  for (const { server, reason } of plan?.losesData ?? [])
-    warn(terminal, `server ${server} may move, and leave its data on ${id}: ${reason}`)
 }
 
 export async function finishEarlierRun(job: Job): Promise<void> {

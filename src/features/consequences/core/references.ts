@@ -6,7 +6,7 @@ import { reachOf } from '../../security/trust/core/reach.ts'
 import type { Fault, Situation } from './situation.ts'
 import { whyMissing } from './tools.ts'
 import type { TriggerKind } from '../../workflows/state/triggers.ts'
-import { rotateAdvice } from '../../workflows/webhooks/secrets.ts'
+import { endedSecretText } from '../../workflows/webhooks/secrets.ts'
 import { counted } from '../../../std/text/plural.ts'
 
 /** The workflows, triggers and groups that do not work. */
@@ -91,8 +91,7 @@ function principalFault(situation: Situation, kind: TriggerKind, name: string, c
 
 /** Its kind is `workflow`. The kind `webhook` is only for faults that `apply --take-over` repairs. */
 function endedSecretFault(name: string): Fault {
-  const text = `the webhook of workflow ${name} refuses every delivery, because its secret ends with a change of its principal, a removal, a leaked key or the loss of the cluster secret; ${rotateAdvice(name)}, adding --stdin if the sender chooses it`
-  return { kind: 'workflow', name, target: 'webhook secret', text }
+  return { kind: 'workflow', name, target: 'webhook secret', text: endedSecretText(name) }
 }
 
 function whyDenied(

@@ -26,6 +26,9 @@ export const rotateAdvice = (workflow: string, verify?: unknown): string =>
 export const lostSecretWarning = (workflow: string): string =>
   `applying workflow ${workflow} makes its webhook run as you, which ends its secret; afterwards, ${rotateAdvice(workflow)}`
 
+export const endedSecretText = (workflow: string): string =>
+  `the webhook of workflow ${workflow} refuses every delivery, because its secret ends with a change of its principal, a removal, a leaked key or the loss of the cluster secret; ${rotateAdvice(workflow)}, adding --stdin if the sender chooses it`
+
 export const lostWebhookWarning = (workflow: string): string =>
   `that version of workflow ${workflow} has no webhook, so the rollback removes the webhook and ends its secret`
 
