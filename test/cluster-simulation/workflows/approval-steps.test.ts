@@ -77,7 +77,12 @@ it.each([1, 1000])('prefills a draft of %i lines without secrets, and counts onl
     await must('ana', 'PUT /workflows/w', { inputs: { properties: { pin: secret } }, steps })
     const { id } = await must('cy', 'POST /workflows/w/runs?wait=true', { inputs: { pin: 'very-secret-pin' } })
     const route = `/approvals/${id}:review`
-    expect((await must('fay', `GET ${route}`)).prefill).toEqual({ reply, more: { size: 0 } })
+    expect((await must('fay', `GET ${route}`)).prefill).toEqual({
+      reply,
+      code: '[redacted]',
+      url: expect.stringContaining('[redacted]'),
+      more: { hint: 'use [redacted]', list: ['[redacted]'], size: 0 },
+    })
     expect((await send('vi', `GET ${route}`)).text).not.toMatch(/Dear|steps\.draft/)
     expect((await send('fay', 'GET /approvals')).text).not.toMatch(/Dear|steps\.draft/)
     expect((await must('cy', `GET /runs/${id}?values=false`)).steps.review.message).toBe('Send?')
@@ -164,4 +169,59 @@ it('finds mistakes in a prefill', () =>
     expect(await findings({ schema, data: { reply: '${{ steps.b.output }}' } })).toContain('unknown step')
     for (const data of [{ code: 'a' }, { reply: '${{ inputs.pin }}' }])
       expect(await findings({ schema, data })).toContain('stays empty')
+  }))
+
+it('submits the real value of a prefilled secret that the approver leaves as it is, and never shows it', () =>
+  withTeam({ server: { isolation: 'principal' } }, async ({ must, send, reach }) => {
+    const schema = {
+      properties: { url: { ...text, pattern: 'pin|other', default: 'other' }, code: secret, note: text },
+    }
+    const data = { url: 'to/${{ inputs.pin }}', code: 'abc', note: 'Hi' }
+    const steps = {
+      a: note('private'),
+      review: { approval: { message: 'Send?', roles: ['finance'], schema, data }, dependsOn: 'a' },
+    }
+    const shown = { url: 'to/[redacted]', code: '[redacted]', note: 'Hi' }
+    const real = { url: 'to/very-secret-pin', code: 'abc', note: 'Hi' }
+    const cases = [
+      [undefined, real],
+      [shown, real],
+      [
+        { ...shown, note: 'Hello' },
+        { ...real, note: 'Hello' },
+      ],
+      [
+        { ...shown, note: 'It says [redacted]' },
+        { ...real, note: 'It says [redacted]' },
+      ],
+      [
+        { ...shown, url: 'other' },
+        { ...real, url: 'other' },
+      ],
+      [
+        { ...shown, code: 'xyz' },
+        { ...real, code: 'xyz' },
+      ],
+      [
+        { ...shown, code: '' },
+        { ...real, code: '' },
+      ],
+      [{ url: shown.url }, { url: real.url }],
+      [{ note: 'Hello' }, { url: real.url, note: 'Hello' }],
+      [{}, { url: real.url }],
+    ]
+    // The run's views mask the secret, so the workflow compares.
+    const check = { value: '${{ steps.review.output.data == inputs.expected }}' }
+    await must('ana', 'PUT /workflows/w', { inputs: { properties: { pin: secret } }, steps: { ...steps, check } })
+    for (const [given, expected] of cases) {
+      const inputs = { pin: 'very-secret-pin', expected }
+      const { id } = await must('cy', 'POST /workflows/w/runs?wait=true', { inputs })
+      const route = `/approvals/${id}:review`
+      expect((await must('fay', `GET ${route}`)).prefill).toEqual(shown)
+      const edited = await send('fay', `POST ${route}/approve`, { data: { url: 'other/[redacted]' } })
+      expect(edited.text).toContain('data.url was changed, but still has [redacted]')
+      const answer = await must('fay', `POST ${route}/approve`, { data: given })
+      expect([given, (await reach(id, 'succeeded')).steps.check.output]).toEqual([given, true])
+      expect(JSON.stringify([answer, await must('fay', `GET ${route}`)])).not.toMatch(/very-secret|"abc"/)
+    }
   }))

@@ -264,7 +264,7 @@ it('submits what an approval shows, and no default in its place', async () => {
     return [(await cluster.reach(id, 'succeeded')).steps.a.output.data, warnings]
   }
   for (const operation of ['run.approve', 'approval.approve']) {
-    expect(await approve(operation)).toEqual([{ ...shown, urgent: false }, undefined])
+    expect(await approve(operation)).toEqual([{ ...shown, pin: '4711', urgent: false }, undefined])
     expect(await approve(operation, { to: { name: 'Bo' } })).toEqual([
       { amount: 20, to: { bank: 'own', name: 'Bo' }, urgent: false },
       [expect.stringMatching(/data\.amount.*data\.to\.bank/)],

@@ -14,6 +14,14 @@ it('fails a step that pages by links if the API gives a cursor, and its advice w
       { next_page: 2 },
       { response_metadata: { next_cursor: 'c2' } },
       { 'next-cursor': 'c2' },
+      { cursor: 'c2' },
+      { data: { after: 't3_x', before: null } },
+      { offset: 'itr1/rec2' },
+      { _scroll_id: 'c2' },
+      { bookmark: 'c2' },
+      { PaginationToken: 'c2' },
+      { nextCursorMark: 'c2' },
+      { metadata: { continue: 'c2' } },
     ]
     for (const cursor of cursors) {
       api.serve = () => ({ body: api.requests.length === 1 ? { items: [1, 2], ...cursor } : { items: [3] } })
@@ -26,6 +34,8 @@ it('fails a step that pages by links if the API gives a cursor, and its advice w
     }
     for (const answer of [
       { body: { items: [1], has_more: true } },
+      { body: { items: [1], page: 1, total_pages: 3 } },
+      { body: { items: [1], startAt: 0, total: 3 } },
       { body: { items: [1] }, headers: { 'x-next-page': '2' } },
     ]) {
       api.serve = () => answer
@@ -48,6 +58,15 @@ it('accepts a last page, and a deliberate stop', () =>
       [{ next: '/v1/records/8' }],
       [{ items: [{ next: 'c2' }] }],
       [{ nextSyncToken: 'c2' }],
+      [{ next_billing_date: '2030-01-01', retry_after: 'soon', token: 'abc', id: 'c2' }],
+      [{ paging: { cursors: { before: 'c1', after: 'c2' } } }],
+      [{ cursor: 'c1', next_cursor: null }],
+      [{ offset: 20, total: 21 }],
+      [{ offset: '20' }],
+      [{ total: 120 }],
+      [{ page: 1, total: 1 }],
+      [{ page: 3, total_pages: 3 }],
+      [{ page: 1, total_pages: 1, total: 2 }],
       [{ next: 'c2' }, 'output.next != null && page < 1'],
       [{ next: 'c2' }, 'size(output.body.items) == 100'],
       [{ next: 'END' }, 'output.next != null || output.body.next != "END"'],

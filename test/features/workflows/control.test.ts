@@ -227,7 +227,6 @@ describe('schedules', () => {
     expect((await apply('0/5 * * * *')).schedule.upcoming).toEqual(
       [5, 10, 15].map((minutes) => start + minutes * 60_000),
     )
-    expect((await apply('0 12 * * ? *')).warnings).toEqual([expect.stringContaining('write "0 12 * * *"')])
     expect((await apply('0 0 12 * * ?')).warnings).toEqual([])
   })
 })

@@ -36,7 +36,10 @@ const approval = z.object({
   roles: z.array(z.string()).optional().describe('Who may approve a step. Absent: an operator.'),
   allowSelf: z.boolean().optional().describe("False if the run's own principal may not approve the step."),
   schema: z.record(z.string(), z.unknown()).optional().describe('The JSON Schema for the data that a step asks for.'),
-  prefill: z.unknown().optional().describe("A waiting step's `approval.data`, without secrets. Absent in a list."),
+  prefill: z
+    .unknown()
+    .optional()
+    .describe("A waiting step's `approval.data`, with `[redacted]` for each secret. Absent in a list."),
   data: z.unknown().optional().describe('What the approver of a step has submitted. Absent in a list.'),
   requirements: z.array(z.object({ policy: z.string(), roles: z.array(z.string()), met: z.boolean() })),
   decisions: z.array(

@@ -70,19 +70,21 @@ export function upcomingFirings(schedule: Schedule, after: number, count: number
 /** Why the pattern probably does not mean what its author intends, or null. */
 export function scheduleWarning({ cron }: Schedule): string | null {
   const fields = cron.trim().split(/\s+/)
-  return yearWarning(cron, fields) ?? unevenStepWarning(fields.length === 5 ? ['0', ...fields] : fields)
+  return unevenStepWarning(fields.length === 5 ? ['0', ...fields] : fields)
 }
 
 /** The start of the error for a pattern that cannot be read. */
 export function invalidScheduleText({ cron }: Schedule): string {
-  const advice = yearWarning(cron, cron.trim().split(/\s+/))
+  const advice = awsAdvice({ cron })
   return advice === null ? 'invalid schedule' : `invalid schedule (${advice})`
 }
 
 /**
- * AWS writes a year after the five usual fields, and `?` for one of the two days. Here six fields start with seconds.
+ * AWS writes a year after the five usual fields, and `?` for one of the two days. Here six fields start with seconds, so
+ * that `?` would stand for the hour or the month, which no dialect of cron allows. Null for any other pattern.
  */
-function yearWarning(cron: string, fields: readonly string[]): string | null {
+export function awsAdvice({ cron }: Schedule): string | null {
+  const fields = cron.trim().split(/\s+/)
   if (fields.length !== 6 || (fields[2] !== '?' && fields[4] !== '?')) return null
   const days = (fields[4] ?? '').split(',').map(namedAwsDays).join()
   const meant = [...fields.slice(0, 4), days].map((field) => (field === '?' ? '*' : field)).join(' ')

@@ -5,13 +5,12 @@
  */
 import { toText } from '../../../expressions/value.ts'
 import type { RequestContext } from '../../../model/identity/principal.ts'
-import { stringifyExact } from '../../../std/json/exact-json.ts'
-import { isObject } from '../../../std/is-object.ts'
 import { Mask } from '../secret-hiding/secret-mask.ts'
 import { parseRejection, type Rejection } from '../core/rejection.ts'
 import { splitSecrets } from '../definition/secret-inputs.ts'
 import type { WorkflowRuntime } from './runtime.ts'
 import { withheld } from '../api/schemas.ts'
+import { withoutPrefilledSecrets } from '../views/prefill.ts'
 import { loadValues } from '../views/run.ts'
 import type { WaitingApproval } from '../views/waiting-approvals.ts'
 import type { RunService } from './runs.ts'
@@ -28,6 +27,7 @@ export type ApprovalReader = {
 
 type Values = {
   readonly message?: string | undefined
+  /** With the placeholder for each secret. */
   readonly prefill?: unknown
   readonly data?: unknown
   readonly decisions: (Rejection & { readonly verdict: 'approve' | 'reject'; readonly at: number })[]
@@ -40,6 +40,13 @@ export class ApprovalValues {
   constructor(runtime: WorkflowRuntime, runs: RunService) {
     this.#runtime = runtime
     this.#runs = runs
+  }
+
+  /** The prefill of a waiting step, with its secrets. */
+  async realPrefill({ run, step }: WaitingApproval): Promise<unknown> {
+    const input = this.#runtime.tables.tasks.get(`${run}/${step}`)?.input
+    const read = await loadValues(this.#runtime.blobs, run, [input])
+    return (read(input) as { data?: unknown } | null | undefined)?.data
   }
 
   async of(approval: WaitingApproval, reader: ApprovalReader): Promise<Values> {
@@ -64,7 +71,7 @@ export class ApprovalValues {
     const text = asked.message === undefined ? undefined : toText(asked.message)
     const message = text && (readsRequest ? mask.text(text) : withheld)
     if (status === 'pending' && isInformed && asked.data !== undefined)
-      return { message, prefill: unmaskedPart(asked.data, masked(asked.data)), decisions: [] }
+      return { message, prefill: masked(asked.data), decisions: [] }
     if (finishedAt === null || (status !== 'approved' && status !== 'rejected')) return { message, decisions: [] }
 
     const answer = status === 'approved' ? read(task.result) : parseRejection(task.error?.message ?? '')
@@ -78,16 +85,10 @@ export class ApprovalValues {
       return { message, data: masked(data), decisions: [{ ...decision, comment: comment && mask.text(comment) }] }
     // Masking what the decider has written would confirm a guess at a secret. A rejection is stored masked.
     const isAsWritten = status === 'approved' || secrets === null
-    if (isInformed && isAsWritten && by === request.principal?.id)
-      return { message, data: withoutWriteOnly(data), decisions: [{ ...decision, comment }] }
+    if (isInformed && isAsWritten && by === request.principal?.id) {
+      const own = withoutPrefilledSecrets(data, { real: asked.data, shown: masked(asked.data) })
+      return { message, data: withoutWriteOnly(own), decisions: [{ ...decision, comment }] }
+    }
     return { message, decisions: [{ ...decision, comment: null }] }
   }
-}
-
-/** Leaves out each field that masking has changed, so that nobody submits "[redacted]" as its value. */
-function unmaskedPart(value: unknown, masked: unknown): unknown {
-  if (masked === undefined) return undefined
-  if (!isObject(value) || !isObject(masked)) return stringifyExact(value) === stringifyExact(masked) ? value : undefined
-  const members = Object.entries(value).map(([key, member]) => [key, unmaskedPart(member, masked[key])] as const)
-  return Object.fromEntries(members.filter(([, member]) => member !== undefined))
 }

@@ -24,7 +24,7 @@ import type { WaitingApproval } from '../views/waiting-approvals.ts'
 import { whyNotApprover } from './approvers.ts'
 import { rejectionText } from '../core/rejection.ts'
 import { isRunOf } from '../state/run-owner.ts'
-import { withoutNulls, withPrefill } from '../views/prefill.ts'
+import { withoutNulls, withPrefill, withPrefilledSecrets, type Prefill } from '../views/prefill.ts'
 import { shortList } from '../../../std/text/short-list.ts'
 import { ApprovalValues } from './approval-values.ts'
 import { isApproverFor } from '../../../model/identity/approvers.ts'
@@ -127,10 +127,11 @@ export class RunControls {
         throw new OperatingError('denied', `${by} may not approve step "${task}", because ${refusal}`)
       const action = workflow.steps.get(stepNameOf(task))?.action as InputAction
       const prefill = await this.#prefillOf(waiting.get(task) as WaitingApproval, context)
-      const { data, paths } =
-        decision.data === undefined
-          ? { data: withoutNulls(prefill), paths: [] }
-          : withPrefill(prefill, decision.data, checkedData(action, task, decision.data))
+      const isUnedited = decision.data === undefined
+      const given = withPrefilledSecrets(isUnedited ? withoutNulls(prefill.shown) : decision.data, prefill)
+      const { data, paths } = isUnedited
+        ? { data: given, paths: [] }
+        : withPrefill(prefill.real, given, checkedData(action, task, given))
       const output = { approved: true, by, comment, data: checkedData(action, task, data) }
       const result = await this.#runtime.blobs.put(id, stringifyJson(output))
       const warnings =
@@ -142,13 +143,16 @@ export class RunControls {
   }
 
   /** As the inbox shows it to this approver. */
-  async #prefillOf(approval: WaitingApproval, { request }: OperationContext): Promise<unknown> {
-    if (approval.schema === undefined) return undefined
+  async #prefillOf(approval: WaitingApproval, { request }: OperationContext): Promise<Prefill> {
+    const none = { real: undefined, shown: undefined }
+    if (approval.schema === undefined) return none
     const isOwn = request.principal !== null && isRunOf(this.#runs.find(approval.run).spec, request.principal) === true
     const isInReach = isOwn || this.#runtime.options.mayOperate(request)
     const isNamed = isApproverFor(approval.roles ?? [], request.principal, false)
     const reader = { request, isNamed, isInReach, mayDecide: true, mayShowRun: false }
-    return (await new ApprovalValues(this.#runtime, this.#runs).of(approval, reader)).prefill
+    const values = new ApprovalValues(this.#runtime, this.#runs)
+    const { prefill: shown } = await values.of(approval, reader)
+    return shown === undefined ? none : { real: await values.realPrefill(approval), shown }
   }
 
   async resolve(resolution: Resolution, context: OperationContext): Promise<Warned> {
