@@ -213,7 +213,7 @@ export class Stage extends History {
   /** A key whose answer was lost is of no use, so it is revoked. A node with a wrong clock gives a key a wrong life. */
   async #newKey(name: string): Promise<string | undefined> {
     const life = this.troubles.hasBegun([...outages, 'clock']) ? {} : { expiresInMs: 45 * 60_000 }
-    const { status, body } = await this.send(adminKey, 'POST /keys', { name, roles: ['client'], ...life })
+    const { status, body } = await this.send(adminKey, 'POST /keys', { name, roles: ['client'], fresh: false, ...life })
     if (status === 409) await this.send(adminKey, `DELETE /keys/${name}`)
     return body.key
   }

@@ -428,7 +428,7 @@ describe("a volume is its user's own", () => {
       const { secret } = await cluster.must(first.key, 'POST /workflows/hook/webhook-secret', {})
       await cluster.must(first.key, 'POST /workflows/slow/runs', {})
       await cluster.time.sleep(25_000)
-      const second = await hire('ci', { roles: [...new Set(['operator', role])] })
+      const second = await hire('ci', { roles: [...new Set(['operator', role])], fresh: false })
       await cluster.admin('POST /people/transfer', { from: 'ci', to: 'ci' })
 
       async function outcomeOf(workflow) {

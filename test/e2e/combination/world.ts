@@ -107,7 +107,7 @@ export class World {
   }
 
   async hire(name: string) {
-    const { key } = await this.admin('POST /keys', { name, roles: ['client'] })
+    const { key } = await this.admin('POST /keys', { name, roles: ['client'], fresh: false })
     const person = { name, key, mark: `~${name}${(this.#hired += 1)}~` }
     for (const node of this.cluster.nodes)
       await waitFor('the new key', async () => (await this.send(key, 'GET /whoami', undefined, node)).status === 200)

@@ -249,7 +249,8 @@ it('logs each principal in for itself', async () => {
 })
 
 it("runs steps with their principal's account, which a later key of that name does not inherit", async () => {
-  const createKey = async () => (await send(n1, 'admin', 'POST /keys', { name: 'ci', roles: ['client'] })).body.key
+  const createKey = async () =>
+    (await send(n1, 'admin', 'POST /keys', { name: 'ci', roles: ['client'], fresh: false })).body.key
   const first = await createKey()
   await set(first, 'key', 'first-planted-7')
   await login(first, 'first-at-tracker')
