@@ -8,6 +8,8 @@ import type { MaskedSetting, TextKind } from '../../model/secrets.ts'
  */
 export type Mask = ((text: string) => string) & { readonly [Kind in TextKind | 'guesses']?: () => KnownSecrets } & {
   readonly settings?: () => readonly MaskedSetting[]
+  /** For an MCP server's successful results, if there is anything to hide. A text with a secret has one of the `words`. */
+  readonly inData?: { readonly secrets: KnownSecrets; readonly words: readonly string[] } | undefined
 }
 
 /** The mask with further secrets for what the process prints. */

@@ -1,4 +1,4 @@
-/** A server quotes the secret that it was given. Only its successful results pass it on. */
+/** A server quotes the secret that it was given. Only its successful results pass it on, unless it is a named credential. */
 import { expect, it } from 'vitest'
 import { adminKey, simulate } from '../world/cluster.ts'
 
@@ -24,7 +24,7 @@ it.each([
   ['a personal credential', { env: { TARGET: '${personal:hook}' } }],
   ['a variable', { env: { TARGET: hook } }],
   ['an argument', { args: [hook] }],
-])('masks %s in listings and in the errors of runs', (_, entry) =>
+])('masks %s in listings and in the errors of runs', (kind, entry) =>
   simulate({ scripts: { script } }, async (cluster) => {
     await cluster.admin('PUT /credentials/hook', { value: hook })
     await cluster.admin('POST /servers', { name: 's', command: 'script', placement: { replicas: 1 }, ...entry })
@@ -50,6 +50,7 @@ it.each([
       expect(text).toMatch(/\[redacted]|it met a map/)
       expect(text).not.toContain(token)
     }
-    expect((await cluster.admin('POST /tools/s__post/call', {})).result.content[0].text).toContain(hook)
+    const { result } = await cluster.admin('POST /tools/s__post/call', {})
+    expect(result.content[0].text).toBe(`not posted to ${kind === 'a named credential' ? '[redacted]' : hook}`)
   }),
 )

@@ -21,7 +21,7 @@ import { secretsInHeaders } from '../../../model/secrets.ts'
 
 /**
  * Masks a server's secrets in its diagnostics: errors, failed results, log messages and progress. This happens as they
- * arrive, so clients, run history and backups never get them. Successful results are data and stay exact.
+ * arrive, so clients, run history and backups never get them. For successful results, see `maskData`.
  */
 export function maskMessage(message: ServerMessage, secrets: KnownSecrets | undefined): ServerMessage {
   if (secrets === undefined || secrets.isEmpty) return message
@@ -37,6 +37,14 @@ export function maskMessage(message: ServerMessage, secrets: KnownSecrets | unde
   const masked = maskJson(params, secrets)
   if (masked === null) return { kind: 'rubbish' }
   return masked === params ? message : (readServerMessages(replaceJson(message.text, range, masked))[0] ?? message)
+}
+
+/** Masks named credentials in a successful result. A large result is decoded only if its bytes have a part of one. */
+export function maskData(message: ServerMessage, { inData }: Mask): ServerMessage {
+  if (inData === undefined || message.kind !== 'result') return message
+  const pieces = message.large?.pieces() ?? [message.result]
+  if (!inData.words.some((word) => pieces.some((piece) => piece.includes(word)))) return message
+  return { kind: 'result', id: message.id, result: maskJson(message.result, inData.secrets, Infinity) ?? blockedResult }
 }
 
 /** The methods whose results describe the server, instead of returning its data. */
@@ -83,6 +91,9 @@ const spansMax = 1000
 const withheld = `the server's error is withheld, because it quotes a configured secret more than ${spansMax} times, or exceeds the limits of the search for secrets`
 const withheldError = rpcError(rpcCodes.internalError, withheld)
 const withheldResult = toJsonText({ content: [{ type: 'text', text: withheld }], isError: true })
+
+const blocked = 'the call has succeeded, but its result is blocked, because it has a credential that cannot be masked'
+const blockedResult = toJsonText({ content: [{ type: 'text', text: blocked }], isError: true })
 
 const diagnostics: ReadonlySet<string> = new Set([
   'notifications/message',
