@@ -97,7 +97,12 @@ const asking = {
     preview: 'GET /v1/keys/ada/holdings',
     change: 'DELETE /v1/keys/ada',
     loss: [held('volumes'), '1 thing'],
-    harmless: [held('sessions'), held('accounts'), { ...held('sessions'), made: held('volumes').deletes }],
+    harmless: [
+      ...['sessions', 'accounts', 'files', 'webhooks', 'invitations', 'grants', 'runs'].map(held),
+      { ...held('runs'), deletes: [] },
+      { ...held('runs'), leaves: held('schedules').deletes },
+      { ...held('sessions'), made: held('volumes').deletes },
+    ],
   },
   'person remove': {
     line: 'ada',

@@ -55,6 +55,12 @@ it.each([
   'uv run src/a.py --locked',
   'uv run --no-project --locked src/a.py',
   'python b.py --frozen',
+  'python src/a.py',
+  'python -m src.a --locked',
+  'uv run b.py',
+  'uv run --directory src app',
+  'uv run --with httpx src/a.py',
+  'uv run --no-dev -- app --frozen',
 ])('needs no lock file for "%s"', async (command) =>
   expect(await pack(command, [], false, python)).toContain('"uv.lock"'),
 )

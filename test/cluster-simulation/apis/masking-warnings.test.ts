@@ -70,6 +70,24 @@ it('names a guessed value that an entry has already, and lets no client write it
     expect(api.requests.at(-1).json).toEqual(body)
   }))
 
+it('sends every other request to an API that masks a guessed value', () =>
+  withApi({ entry: { url } }, async ({ api, call }) => {
+    const requests = [
+      ['get', { query: { q: '[redacted]' } }],
+      ['get', { path: '/records' }],
+      ['delete', { path: '/records/7' }],
+      ['post', {}],
+      ['post', { body: { name: 'www' } }],
+      ['put', { body: { zone, name: 'www' } }],
+      ['patch', { body: { redacted: true } }],
+      ['post', { body: { tags: ['redacted'] } }],
+      ['post', { body: { text: 'The name was redacted.' } }],
+      ['post', { body: { text: 'Dear [REDACTED], see [1]' } }],
+    ]
+    for (const [tool, given] of requests) await call(tool, given)
+    expect(api.requests.map(({ method }) => method.toLowerCase())).toEqual(requests.map(([tool]) => tool))
+  }))
+
 it("warns in a run, its parent and the workflow's record, until the value is no longer masked", () => {
   const headers = { Authorization: 'Bearer a-long-token', 'X-Account': '1234567890' }
   return withApi({ nodes: 3, entry: { url, headers } }, async ({ cluster, api, run }) => {

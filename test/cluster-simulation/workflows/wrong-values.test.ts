@@ -98,6 +98,11 @@ it('puts no missing result into a text', () =>
       [skipped, 'JSON: ${{ toJson(steps.a-draft.output) }}', 'JSON: null'],
       [{ value: '${{ null }}' }, 'It is ${{ steps.a-draft.output }}', 'It is null'],
       [{ value: '' }, 'Hi${{ steps.a-draft.output }}', 'Hi'],
+      [skipped, 'Hi${{ steps.a-draft.status == "succeeded" ? steps.a-draft.output : "" }}', 'Hi'],
+      [skipped, 'Sent: ${{ steps.a-draft.output != null }}', 'Sent: false'],
+      [failed, 'It ${{ steps.a-draft.status }}', 'It failed'],
+      [{ value: { a: null } }, 'It is ${{ steps.a-draft.output.a }}', 'It is null'],
+      [{ value: false }, 'It is ${{ steps.a-draft.output }}', 'It is false'],
       [{ value: 0 }, 'Count: ${{ steps.a-draft.output }}', 'Count: 0'],
     ]
     for (const [draft, template, text] of cases) {

@@ -178,6 +178,26 @@ describe('the plan of a retry', () => {
     expect([count('write'), count('send')]).toEqual([2, 5])
   })
 
+  const undone = { tool: 'send', compensate: { tool: 'undo' } }
+  it.each([
+    ['computes a value', { a: { value: 1 } }],
+    ['has slept', { a: { sleepMs: 10 } }],
+    ['has read', { a: { tool: 'check' } }],
+    ['has written', { a: { tool: 'send' } }],
+    ['has written for each item', { a: { tool: 'send', forEach: [1, 2] } }],
+    ['has written once for each item', { a: { tool: 'send', forEach: [1, 2], once: 'item' } }],
+    ['has written in a block', { a: { steps: { b: { tool: 'send' } } } }],
+    ['has skipped a write', { a: { tool: 'send', when: 'false' } }],
+    ['has undone a write', { a: undone }],
+    ['has undone a write for each item', { a: { ...undone, forEach: [1, 2] } }],
+    ['reads in finally', { a: { tool: 'send' } }, { finally: { b: { tool: 'check' } } }],
+    ['has a write after the failed step', { a: { value: 1 }, b: { tool: 'send', dependsOn: 'z' } }],
+  ])('has nothing that needs consent if the run %s', async (_, steps, more = {}) => {
+    const { cluster, retry } = await start({ server: { tools: { check: { readOnly: true } } } })
+    const { id } = await cluster.run({ steps: { ...steps, z: { tool: 'last', dependsOn: 'a' } }, ...more })
+    expect(await retry(id)).toMatchObject({ status: 'succeeded', repeats: [] })
+  })
+
   it('names a call with an unknown outcome, unless it is idempotent', async () => {
     const { cluster, retry } = await start()
     cluster.serve = () => 'unknown'

@@ -129,3 +129,23 @@ it.each([
 ])('accepts %s', async (_, chars, tokens, text) => {
   expect((await askCounted(chars, tokens, { text })).text).toBe('done')
 })
+
+it.each([
+  ['an empty result', [0]],
+  ['a line', [80]],
+  ['a page', [3000]],
+  ['more than half of the limit', [6000]],
+  ['nearly the limit', [9000]],
+  ['two results', [4000, 4000]],
+  ['a long and a short one', [8000, 10]],
+  ['many short ones', Array.from({ length: 10 }, () => 500)],
+  ['a result with a large image', [100], { type: 'image', mimeType: 'image/png', data: 'A'.repeat(50_000) }],
+  ['a result with a large recording', [100], { type: 'audio', mimeType: 'audio/wav', data: 'A'.repeat(50_000) }],
+])('gives the model %s whole', async (_, lengths, ...more) => {
+  const texts = lengths.map((length) => 'x'.repeat(length))
+  const outcomes = texts.map((text) => ({ result: JSON.stringify({ content: [{ type: 'text', text }, ...more] }) }))
+  const reply = { text: '', calls: texts.map((_text, at) => ({ id: `${at}`, name: 's__find', arguments: '{}' })) }
+  const model = ({ messages }) => String(texts.every((text, at) => messages[2 + at].text.includes(text)))
+  const limits = querySection.parse({ contextCharsMax: 10_000 })
+  expect((await ask({ earlier: [{ reply, outcomes }], model, limits })).text).toBe('true')
+})
