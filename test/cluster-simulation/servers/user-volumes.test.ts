@@ -367,6 +367,14 @@ describe("a volume is its user's own", () => {
       expect(await (await hire('ada')).call('read')).toBe('')
     }))
 
+  it.each([undefined, false])('does not pass to a new key with the name of a revoked one (fresh: %s)', (fresh) =>
+    scenario({}, async ({ cluster, hire }) => {
+      await (await hire('ada')).add('note')
+      await cluster.admin('DELETE /keys/ada')
+      expect(await (await hire('ada', { fresh })).call('read')).toBe('')
+    }),
+  )
+
   it.each(['keys/', 'people/key:'])('is not created again by a call that was queued during DELETE /%sada', (path) =>
     scenario(
       { concurrencyMax: 1 },
