@@ -82,6 +82,8 @@ const [dashboard, scripts, ...bundles] = await Promise.all([
       'documents/worker': 'src/config/document/worker.ts',
       'documents/openapi': 'src/features/servers/apis/openapi/worker.ts',
       'documents/api-body': 'src/mcp/upstream/api/body-worker.ts',
+      // One file, because a sandbox shows it without its folder.
+      'sandbox/listen-adapter': 'src/mcp/upstream/listen/adapter.ts',
       'documents/policies': 'src/features/security/policies/worker.ts',
     },
   }),

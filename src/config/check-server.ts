@@ -6,6 +6,7 @@ import { checkPersonalServer } from './credential-references.ts'
 import { legalServerName } from './dialects/normalize.ts'
 import { checkCallerHeaders } from './sections/caller-headers.ts'
 import { checkCapabilities } from './sections/capabilities.ts'
+import { checkListen } from './sections/server-listen.ts'
 import type { OrchestrationConfig } from './sections/orchestration.ts'
 import { checkPackage } from './sections/package.ts'
 import { checkServerTls } from './sections/server-tls.ts'
@@ -18,7 +19,7 @@ import { checkApi } from './sections/http-api.ts'
 /** One above the highest priority that can be configured. */
 const lastPriority = 1001
 const httpKeys = ['headers', 'forwardHeaders', 'identityHeaders', 'oauth', 'tls', 'api'] as const
-const stdioKeys = ['args', 'env', 'envFile', 'cwd', 'sandbox', 'package'] as const
+const stdioKeys = ['args', 'env', 'envFile', 'cwd', 'listen', 'sandbox', 'package'] as const
 
 /**
  * Checks one server, and changes it in two ways. If the lowest priority wins, a server without one is ranked last. And
@@ -39,6 +40,7 @@ export function checkServer(name: string, server: ServerConfig, defaults: Orches
     server.priority = lastPriority
   if (valueAt(source.values, [...path, 'timeoutMaxMs']) !== undefined) server[writesTimeoutMax] = true
   checkTransport(path, server, source)
+  checkListen(path, server, source)
   checkVolume(path, server, source)
   checkPackage(path, server, source)
   checkPersonalServer(path, server, source)

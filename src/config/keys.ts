@@ -38,6 +38,13 @@ export function optionalWholeNumber(
   return noted(schema, { kind: 'number', about: rule.about, default: null, expected: numberText(rule) })
 }
 
+export function requiredWholeNumber(
+  rule: { readonly about: string } & Omit<NumberRule, 'unit'>,
+): z.ZodType<number, number> {
+  const expected = `a whole number from ${rule.min} to ${rule.max}`
+  return noted(wholeNumberIn(rule), { kind: 'number', about: rule.about, default: null, expected })
+}
+
 /** A chain of zod's own checks takes over three times the memory, for each of hundreds of keys. */
 function wholeNumberIn({ min, max }: Omit<NumberRule, 'unit'>): z.ZodType<number, number> {
   return z.custom<number>((value) => Number.isSafeInteger(value) && Number(value) >= min && Number(value) <= max)

@@ -37,6 +37,7 @@ import { forwardHeadersKey, identityHeadersKey } from './sections/caller-headers
 import { policies } from './sections/orchestration.ts'
 import { rolloutKey } from './sections/rollout.ts'
 import { serverRateLimitKey } from './sections/rate-limit.ts'
+import { listenKey } from './sections/server-listen.ts'
 import { oauthKey } from './sections/oauth.ts'
 import { packageKey } from './sections/package.ts'
 import { serverTlsKey } from './sections/server-tls.ts'
@@ -101,6 +102,7 @@ export const serverSchema = z.strictObject({
   }),
   envFile: optionalText({ about: 'dotenv file with further variables for command', ...filled }),
   cwd: optionalText({ about: 'working directory of command', ...filled }),
+  listen: listenKey,
   sandbox: sandboxKey,
   roots: rootsKey,
   volume: volumeKey,

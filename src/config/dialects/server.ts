@@ -54,6 +54,8 @@ export function normalizeServer(server: MapEditor, root?: MapEditor): void {
   translateOAuth(server)
   normalizeServerPolicies(server)
   translateSandbox(server, root?.child('sandbox') ?? root?.child('mcp')?.child('sandbox'))
+  if (server.value('listen') && server.has('command') && (server.value('sandbox') ?? null) === null)
+    server.set('sandbox', true)
   for (const name of ['args', 'env', 'headers']) stringifyScalars(server, name)
 
   const known = namesUnder(['mcpServers', '*'])

@@ -57,6 +57,8 @@ const codecs = {
   command: text,
   args,
   env: variables,
+  'listen.port': size,
+  'listen.path': text,
   'placement.replicas': { toText: scalarText, toValue: (typed) => (typed.trim() ? replicasOf(typed) : undefined) },
   isolation: text,
   package: switched,
@@ -102,6 +104,7 @@ export function applies(name: FieldName, fields: Fields, isCommand: boolean): bo
   if (name === 'isolation') return !isCommand || !fields.volume
   if (name === 'placement.replicas') return !isCommand || !fields.volume || isOfUsers
   if (!isCommand) return false
+  if (name === 'listen.path') return fields['listen.port'].trim() !== ''
   if (name === 'volume.totalBytesMax') return isOfUsers
   if (name === 'package.upload' || name === 'package.install') return fields.package === 'upload'
   if (name === 'package.installHosts')
@@ -127,7 +130,8 @@ export function entryOf(before: JsonObject, typed: Fields, { isCommand }: Contex
     // `volume.home: false` is the default, so it is left out.
     entry = withValue(entry, name.split('.'), name === 'volume.home' ? value || undefined : value)
   }
-  if (isObject(entry['tls']) && Object.keys(entry['tls']).length === 0) entry = withValue(entry, ['tls'], undefined)
+  for (const key of ['tls', 'listen'])
+    if (isObject(entry[key]) && Object.keys(entry[key]).length === 0) entry = withValue(entry, [key], undefined)
   // The stored operations are those of the earlier document.
   if (typed['api.openapi'] !== shown['api.openapi']) entry = withValue(entry, ['api', 'digest'], undefined)
   if (hasUserVolumesKey(entry) && !hasUserVolumesKey(before)) {

@@ -4,6 +4,7 @@ import type { ServerName } from '../ids.ts'
 import type { ServerRateLimit } from './rate-limit.ts'
 import type { RolloutSettings } from './rollout-settings.ts'
 import type { RootsSetting } from './roots.ts'
+import type { ListenSettings } from './listen.ts'
 import type { OAuthSettings } from './oauth-settings.ts'
 import type { PackageSettings } from './package.ts'
 import type { SandboxBounds, SandboxSettings } from './sandbox.ts'
@@ -51,6 +52,8 @@ export type ConfiguredServer = {
   readonly groups: readonly string[]
   readonly whenUnavailable: 'keep' | 'hide'
   readonly pinning?: 'off' | 'report' | 'withhold'
+  /** Set if the command speaks HTTP. An adapter in its sandbox translates, so its `link` is still stdio. */
+  readonly listen?: ListenSettings | null
   readonly sandbox?: SandboxSettings | null
   /** Unset means the default, which only the executing node applies; see `rootsFor`. */
   readonly roots?: RootsSetting | null

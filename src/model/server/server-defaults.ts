@@ -185,7 +185,8 @@ export function withNamedHosts(
   guards: Guards,
   earlier: Entry = {},
 ): { sandbox?: Entry; notes: string[] } {
-  const given = entry['sandbox'] ?? guards.allowCommands === 'sandboxed'
+  const { listen } = entry
+  const given = entry['sandbox'] ?? (guards.allowCommands === 'sandboxed' || isObject(listen))
   const settings = given === true ? {} : given
   // VS Code's files have other keys for the same settings.
   if (!isObject(settings) || settings['network'] === 'host' || 'sandboxEnabled' in entry) return { notes: [] }
@@ -198,8 +199,9 @@ export function withNamedHosts(
     const isIn = (patterns: readonly string[]): boolean => patterns.some((each) => matchesHost(each, host))
     const refuse = (why: string): [] => (notes.push(`cannot reach ${pattern}, which ${source} names: ${why}`), [])
     if (known.has(pattern) || isIn(texts(allowHosts)) || isIn(texts(denyHosts)) || isLinkLocal(host.name)) return []
-    // A server that is told to listen on all addresses connects to none.
-    if (namesLoopback(host.name)) return host.name === '0.0.0.0' ? [] : refuse(loopbackAdvice(pattern))
+    // A server does not connect to the address at which it is told to listen.
+    const isOwnAddress = host.name === '0.0.0.0' || (isObject(listen) && host.port === String(listen['port']))
+    if (namesLoopback(host.name)) return isOwnAddress ? [] : refuse(loopbackAdvice(pattern))
     return guards.allowHosts.length === 0 || isIn(guards.allowHosts)
       ? [pattern]
       : refuse('it is not in registry.allowHosts')

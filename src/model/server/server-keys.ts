@@ -42,6 +42,7 @@ export const serverKeys = {
   env: code,
   envFile: code,
   cwd: code,
+  listen: { ...code, level: 13, members: alike('port', 'path') },
   url: code,
   endpoints: code,
   headers: code,

@@ -30,7 +30,8 @@ const webPorts = ['80', '443']
 /** SSH, mail and LDAP. A server's own helpers do not listen on such ports, so nothing collides with them. */
 const servicePorts = ['22', '465', '587', '636', '993']
 
-export function planNetwork(policy: EgressPolicy, mentioned: readonly HostAndPort[]): NetworkPlan {
+/** `serverPort` is left free, because the server itself listens there. */
+export function planNetwork(policy: EgressPolicy, mentioned: readonly HostAndPort[], serverPort?: number): NetworkPlan {
   const patterns = [...policy.trusted, ...policy.registered].map(splitHostPattern)
   const portless = patterns.filter(({ port }) => port === '')
   // A mention of a refused address gets a listener too, so that the filter can say why. Loopback may be the server's
@@ -47,7 +48,9 @@ export function planNetwork(policy: EgressPolicy, mentioned: readonly HostAndPor
       .filter(({ name }) => name.startsWith('['))
       .flatMap(({ name }) => webPorts.map((port) => ({ name, port }))),
     ...mentioned.filter(isWorthListening),
-  ].filter(({ port }) => Number(port) > 0 && Number(port) < 65_536 && Number(port) !== proxyAddress.port)
+  ].filter(
+    ({ port }) => Number(port) > 0 && Number(port) < 65_536 && ![proxyAddress.port, serverPort].includes(Number(port)),
+  )
 
   const names = new AddressBook()
   const addressesOf = (name: string): string[] => {

@@ -18,7 +18,7 @@ import { launcherHome } from '../child/launcher-home.ts'
 import { signalGroup } from '../child/process-group.ts'
 import { spawnIsolated, type Standing } from '../child/spawn-isolated.ts'
 import { warnOfSettings } from '../site/settings.ts'
-import { commandLine, type CommandLine, type OwnNetwork } from './command-line.ts'
+import { commandLine, type CommandLine, type CommandLineOptions, type OwnNetwork } from './command-line.ts'
 import { denialIn, hiddenFile, missedInHome } from './denials.ts'
 import { proxyRefusal, type EgressPolicy } from './egress-rules.ts'
 import {
@@ -37,6 +37,7 @@ import { homeOf } from './homes.ts'
 import { SandboxRefusal, type SandboxHost } from './host.ts'
 import { withLayer } from './layer.ts'
 import { launcherNeeds, optionalNeeds, settingWarnings, type LauncherNeeds } from './launchers.ts'
+import { withListenAdapter } from './listen-adapter.ts'
 import { mountAround, planMounts, withMoved, type Mount } from './mount-plan.ts'
 import { forwardedMax, nameServerAddress, planNetwork, proxyAddress } from './network-plan.ts'
 import { SandboxNetwork } from './network.ts'
@@ -193,7 +194,7 @@ export class Sandbox implements Confinement {
     }
     const own = network === 'proxy' ? this.#openNetwork(bubblewrap, launcher, mounts) : null
     const { directory = '', shownAt } = link.package ?? {}
-    const line = commandLine({
+    const plain: CommandLineOptions = {
       bubblewrap,
       mounts: shownAt === undefined ? mounts : withMoved(mounts, directory, shownAt),
       network: own,
@@ -213,7 +214,10 @@ export class Sandbox implements Confinement {
         ...link.env,
         ...gpus?.env,
       },
-    })
+    }
+    const line = commandLine(
+      server.listen ? withListenAdapter(plain, { ...server.listen, server: server.name }) : plain,
+    )
     this.#watchMasks(mounts)
     const child = spawnWith(line, own !== null, standing)
     this.#pid = child.pid
@@ -283,7 +287,7 @@ export class Sandbox implements Confinement {
   }
 
   #openNetwork(bubblewrap: Bubblewrap, launcher: LauncherNeeds, mounts: readonly Mount[]): OwnNetwork & Loopback {
-    const { link, clock } = this.#options
+    const { link, server, clock } = this.#options
     const reports = this.#reports
     const named = [...this.#settings.allowHosts, ...launcher.entryHosts]
     const bounds = link.sandboxBounds
@@ -298,7 +302,7 @@ export class Sandbox implements Confinement {
     if (ownProxy !== null)
       reports.note(`${ownProxy.source} names a proxy that is not allowed; ${ownProxy.advice}`, ownProxy)
     const mentioned = mentionedHosts(link)
-    const plan = planNetwork(policy, mentioned)
+    const plan = planNetwork(policy, mentioned, server.listen?.port)
     this.#network = new SandboxNetwork({
       policy,
       plan,

@@ -212,6 +212,11 @@ export function ServerFields({ form, isNew, children }: FieldsProps): VNode {
           })}
           {field('volume.totalBytesMax', { label: 'Limit for all users', placeholder: '8GiB' })}
           {field('volume.exclude', { label: 'Paths not to store', isList: true, placeholder: 'cache/**' })}
+          {field('listen.port', {
+            label: 'HTTP port',
+            hint: 'If the command listens on a port instead of using stdio.',
+          })}
+          {field('listen.path', { label: 'HTTP path', placeholder: '/mcp' })}
         </Columns>
       </details>
       <details>

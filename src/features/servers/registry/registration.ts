@@ -84,7 +84,7 @@ function confined(given: ServerEntry, guards: Config['registry'], parse: (entry:
 }
 
 /** Settings that are replicated as plain text, and that would stop working if they were masked. */
-const unsealedKeys = ['placement', 'groups', 'tools', 'allow', 'deny', 'healthCheck', 'sandbox', 'package']
+const unsealedKeys = ['placement', 'groups', 'tools', 'allow', 'deny', 'healthCheck', 'listen', 'sandbox', 'package']
 
 function hasVariable(value: unknown): boolean {
   return /(?<!\$)\$\{/.test(JSON.stringify(value ?? null))

@@ -12,10 +12,12 @@ import { listTools } from './listing.ts'
 import type { Masking } from './masked-values.ts'
 import { methodTools } from './method-tools.ts'
 import { operationTools } from './operation-tools.ts'
+import type { FixedDefinition } from '../../../model/server/server-keys.ts'
 import { RequestRules } from './request-rules.ts'
 import type { ApiTools } from './tool.ts'
 
-export type ApiOptions = Omit<HttpServerOptions, 'latest'> & {
+export type ApiOptions = Omit<HttpServerOptions, 'server' | 'latest' | 'mask'> & {
+  readonly server: FixedDefinition
   readonly latest: () => Pick<ConfiguredServer, 'isolatedMax' | 'allow' | 'deny' | 'timeoutMs'>
   readonly mask: Mask
   /** Set if the accounts of a personal server share one listing. */

@@ -55,7 +55,7 @@ export type PendingEvents = {
 
 /** A server that was written to listen on a port starts well, and never reads its input. */
 const silentCommandAdvice =
-  '; a command must speak MCP over stdio, so if it listens on a port, switch it to stdio, or run it yourself and add its URL; otherwise raise startTimeoutMs'
+  '; a command must speak MCP over stdio, or over HTTP on the port that --listen names (listen.port in its entry); otherwise raise startTimeoutMs'
 
 type PendingOptions = {
   readonly id: number

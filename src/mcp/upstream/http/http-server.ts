@@ -18,7 +18,6 @@ import {
 } from './http-exchange.ts'
 import { errorWithoutId, readServerMessages } from '../../protocol/server-messages.ts'
 import type { UpstreamLimits } from '../limits.ts'
-import type { Mask } from '../mask.ts'
 import type { LinkFailure, OutgoingCall } from '../connection/link.ts'
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import type { FixedDefinition } from '../../../model/server/server-keys.ts'
@@ -46,10 +45,10 @@ import { proxyAdviceForStatus } from '../../../net/http-client/proxy-advice.ts'
  * headers, which are never logged. Long-lived streams have a separate share, so that they cannot starve calls.
  */
 export type HttpServerOptions = {
-  readonly server: FixedDefinition
+  readonly server: Pick<FixedDefinition, 'forwardHeaders' | 'identityHeaders'> & { readonly name: string }
   readonly latest: () => Pick<ConfiguredServer, 'isolatedMax'>
   readonly link: Extract<ConfiguredServer['link'], { kind: 'http' }>
-  readonly mask: Mask
+  readonly mask: (text: string) => string
   readonly log: Log
   readonly clock: Clock
   readonly random: Random

@@ -6,9 +6,10 @@ import { MessageOutline } from '../../protocol/message-outline.ts'
 import { readServerMessages } from '../../protocol/server-messages.ts'
 import { Child, type ChildOptions, type Confinement } from '../../../process/child/child-process.ts'
 import { LineSplitter } from '../../../process/child/line-splitter.ts'
-import type { Link, LinkFailure, LinkEvents, LinkSource } from '../connection/link.ts'
+import type { Link, LinkFailure, LinkEvents, LinkSource, OutgoingCall } from '../connection/link.ts'
 import type { StartQueue } from '../../../process/child/start-queue.ts'
 import type { UpstreamLimits } from '../limits.ts'
+import { withAdapterFailures, withHeaders } from '../listen/adapter-lines.ts'
 import { notSent, oversized } from '../connection/unanswered.ts'
 import { describeSpawnFailure, describeStartFailure } from '../../../process/child/spawn-failure.ts'
 import { ResourceRefusal } from '../../../process/resources/watch.ts'
@@ -23,8 +24,9 @@ import { byteLengthOf } from '../../../net/flow/response-writer.ts'
  * the stream, so queued messages are provably unsent. Stdio cannot attribute a notification to a request.
  */
 export function stdioLinks(options: StdioOptions): LinkSource {
+  const { server, mask } = options
   return {
-    open: (events) => new StdioLink(options, events),
+    open: (events) => new StdioLink(options, server.listen ? withAdapterFailures(events, server.name, mask) : events),
     close: () => Promise.resolve(),
   }
 }
@@ -180,7 +182,8 @@ class StdioLink implements Link {
     return drained()
   }
 
-  request(id: number, text: RawMessage): void {
+  request(id: number, message: RawMessage, call?: OutgoingCall): void {
+    const text = this.#options.server.listen ? withHeaders(message, call?.modernHeaders) : message
     const refusal = this.#hasEnded
       ? notSent(this.#options.server.name, 'stopped before the call was sent')
       : this.#enqueue(id, text)

@@ -8,12 +8,15 @@ import { describeError } from '../../../model/operating-error.ts'
 import { isQuestion } from '../../../model/server/questions.ts'
 import { volumeReference, volumeVariable } from '../../../model/server/volume.ts'
 import { asJsonText, jsonScalarAt } from '../../../std/json/json-text.ts'
+import type { Call } from '../../calls/call.ts'
 import { readServerMessages, type ServerMessage } from '../../protocol/server-messages.ts'
 import type { Link, LinkEvents, LinkSource } from '../connection/link.ts'
 import { notSent } from '../connection/unanswered.ts'
 import type { Programs } from '../programs.ts'
 import { outlineOf, type RawMessage } from '../../../std/json/large-json.ts'
 import type { VolumeAccess, VolumeContent } from '../../../model/server/volume-access.ts'
+
+type Request = [text: RawMessage, call?: Call]
 
 export type VolumeProvider = {
   /**
@@ -100,7 +103,7 @@ class VolumeLink implements Link {
   readonly #events: LinkEvents
   readonly #attaching: Promise<void>
   /** The requests of the handshake, until the process starts. */
-  readonly #waiting = new Map<number, RawMessage>()
+  readonly #waiting = new Map<number, Request>()
   readonly #calls = new Map<number, SentCall>()
   /** The open questions that arrived during writing calls, by their ids. */
   readonly #questions = new Map<unknown, ReturnType<AttachedVolume['questionAsked']>>()
@@ -123,11 +126,11 @@ class VolumeLink implements Link {
       )
   }
 
-  request(id: number, text: RawMessage): void {
-    if (this.#process !== null) this.#send(this.#process, id, text)
+  request(id: number, ...request: Request): void {
+    if (this.#process !== null) this.#send(this.#process, id, request)
     else if (this.#ended.signal.aborted)
       this.#events.failed(id, notSent(this.#server, 'stopped before the call was sent'))
-    else this.#waiting.set(id, text)
+    else this.#waiting.set(id, request)
   }
 
   notify(text: string): Promise<void> {
@@ -213,15 +216,16 @@ class VolumeLink implements Link {
         events.ended(end)
       },
     })
-    for (const [id, text] of this.#waiting) this.#send(this.#process, id, text)
+    for (const [id, request] of this.#waiting) this.#send(this.#process, id, request)
     this.#waiting.clear()
   }
 
-  #send(link: Link, id: number, text: RawMessage): void {
+  #send(link: Link, id: number, request: Request): void {
+    const [text] = request
     const isCall = jsonScalarAt(outlineOf(text), 'method') === 'tools/call'
     const call = isCall ? this.#volume?.callSent(String(jsonScalarAt(outlineOf(text), 'params', 'name') ?? '')) : null
     if (call) this.#calls.set(id, call)
-    link.request(id, text)
+    link.request(id, ...request)
   }
 
   #observe(message: ServerMessage, volume: AttachedVolume): void {

@@ -208,7 +208,7 @@ export class Workspace {
     const { trustDomain: _domain, ...rest } = server
     const site = toolOf(command) === null ? undefined : this.site
     return {
-      server: { ...rest, volume: null, link },
+      server: { ...rest, volume: null, listen: null, link },
       link,
       site,
       mask: this.mask,
