@@ -64,3 +64,45 @@ it.each([
 ])('refuses %j', (file, message) => {
   expect(() => convert(file)).toThrow(message)
 })
+
+const overHttp = (url, more = {}) => ({ packages: [{ ...npm, transport: { type: 'streamable-http', url }, ...more }] })
+const portArgument = { packageArguments: [{ type: 'named', name: '--port', valueHint: 'http_port', default: '3001' }] }
+const portVariable = { environmentVariables: [{ name: 'APP_PORT' }] }
+
+it.each([
+  [overHttp('http://localhost:8080/api/mcp'), {}, { port: 8080, path: '/api/mcp' }],
+  [overHttp('http://0.0.0.0/'), {}, { port: 80, path: '/' }],
+  [overHttp('http://127.0.0.1:{port}/sse', portArgument), {}, { port: 3001, path: '/sse' }],
+  [overHttp('http://localhost:{--port}/mcp', portArgument), { port: '4000' }, { port: 4000, path: '/mcp' }],
+  [overHttp('http://localhost:{http_port}/mcp', portArgument), {}, { port: 3001, path: '/mcp' }],
+  [overHttp('http://localhost:{APP_PORT}/mcp', portVariable), { APP_PORT: '5000' }, { port: 5000, path: '/mcp' }],
+])('takes the port and path of a package that speaks HTTP from %j', (file, inputs, listen) => {
+  expect(convert(file, { inputs }).listen).toEqual(listen)
+})
+
+it.each([
+  [overHttp('http://localhost:{APP_PORT}/mcp', portVariable), {}, 'needs --input APP_PORT=VALUE'],
+  [overHttp('http://localhost:{APP_PORT}/mcp', portVariable), { provided: ['APP_PORT'] }, 'instead of -e'],
+  [overHttp('http://localhost:{port}/mcp', portArgument), { inputs: { port: 'x' } }, 'correct the inputs'],
+  [overHttp('https://notes.example.org/mcp'), {}, 'is not like http://localhost:PORT/PATH'],
+  [overHttp('http://localhost:1/', { registryType: 'oci' }), {}, 'only oci over streamable-http'],
+  [
+    {
+      packages: [
+        { ...npm, transport: { type: 'sse', url: 'http://localhost:1', headers: [{ name: 'K', isRequired: true }] } },
+      ],
+    },
+    {},
+    'needs the header K',
+  ],
+])('refuses the HTTP package of %j', (file, options, message) => {
+  expect(() => convert(file, options)).toThrow(message)
+})
+
+it('prefers stdio, says which of several packages it took, and takes another by its name', () => {
+  const file = { packages: [...overHttp('http://localhost:1/', { identifier: 'web' }).packages, npm, pypi] }
+  const { notes } = entryFromServerJson(file, new Settings('server.json', [], []), { provided: [] })
+  expect(notes).toEqual(['using the npm entry @acme/notes of server.json; for another, give --from web or --from pypi'])
+  expect(convert(file, { from: 'web' })).toMatchObject({ args: ['-y', 'web@1.2.3'], listen: { port: 1 } })
+  expect(() => convert(file, { from: 'oci' })).toThrow('--from must be one of npm, web, pypi')
+})

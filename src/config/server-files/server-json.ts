@@ -3,14 +3,16 @@
  * the stated version.
  */
 import { z } from 'zod'
+import { namesLoopback } from '../../model/hosts.ts'
+import type { ListenSettings } from '../../model/server/listen.ts'
 import { isObject } from '../../std/is-object.ts'
 import { containerEntry, containerNote } from './container.ts'
 import type { Settings, Translation } from './settings.ts'
 
-const serverJsonSources = ['remote', 'npm', 'pypi', 'oci'] as const
+type Source = 'remote' | 'npm' | 'pypi' | 'oci'
 
 type Options = {
-  /** Default: the first of `serverJsonSources` that the file has. */
+  /** A `Source`, or the name of one package. Default: the first of `choicesIn`. */
   readonly from?: string | undefined
   /** The variables that the caller sets itself. */
   readonly provided: readonly string[]
@@ -22,44 +24,76 @@ export function isServerJson(document: unknown): boolean {
   return isObject(file) && (Array.isArray(file['packages']) || Array.isArray(file['remotes']))
 }
 
+/** The values of `from` that the file supports. Empty if it is invalid. */
+export function sourcesOf(document: unknown): Source[] {
+  const { data } = serverJson.safeParse(unwrap(document))
+  return data === undefined ? [] : [...new Set(choicesIn(data).map(({ source }) => source))]
+}
+
 export function entryFromServerJson(document: unknown, settings: Settings, options: Options): Translation {
   const parsed = serverJson.safeParse(unwrap(document))
   const [issue] = parsed.error?.issues ?? []
   if (!parsed.success) throw settings.invalid(`${issue?.path.join('.')}: ${issue?.message}`)
-  const { remotes, packages, version } = parsed.data
-  const runnable = (type: string): Package | undefined =>
-    packages.find(({ registryType, transport }) => registryType === type && transport.type === 'stdio')
-  const found = {
-    remote: remotes.find(({ type }) => type !== 'sse') ?? remotes[0],
-    npm: runnable('npm'),
-    pypi: runnable('pypi'),
-    oci: runnable('oci') ?? runnable('docker'),
-  }
-  const available = serverJsonSources.filter((source) => found[source] !== undefined)
-  const source = available.find((each) => (options.from ?? each) === each)
-  const chosen = source && found[source]
-  if (chosen === undefined) {
-    const others = packages.map(({ registryType, transport }) => `${registryType} over ${transport.type}`).join(', ')
-    const bundle = runnable('mcpb')?.identifier
-    const remedy = bundle === undefined ? 'give the command or URL yourself' : `download ${bundle} and add that file`
+  const { from } = options
+  const choices = choicesIn(parsed.data)
+  const chosen = choices.find(({ source, name }) => from === undefined || from === source || from === name)
+  if (chosen === undefined)
     throw settings.invalid(
-      available.length > 0
-        ? `--from must be one of ${available.join(', ')}`
-        : `it has no remote, and no npm package, PyPI package or image that uses stdio${others && ` (only ${others})`}; ${remedy}`,
+      choices.length > 0
+        ? `--from must be one of ${selectorsOf(choices).join(', ')}`
+        : whyUnsupported(parsed.data.packages),
     )
-  }
+  const { source, part, name } = chosen
   const values = new Values(settings)
   const entry =
-    'url' in chosen
-      ? remoteEntry(chosen, values)
+    'url' in part
+      ? remoteEntry(part, values)
       : source === 'oci'
-        ? imageEntry(chosen, values, options.provided)
-        : packageEntry(chosen, chosen.version ?? version, values)
+        ? imageEntry(part, values, options.provided)
+        : packageEntry(part, part.version ?? parsed.data.version, values)
   settings.check()
-  const alternatives = available.filter((each) => each !== source).map((each) => `--from ${each}`)
-  const hint = alternatives.length > 0 ? `; ${alternatives.join(' or ')} selects a package` : ''
-  const note = `using the ${source} entry of server.json${source === 'remote' ? hint : ''}`
+  const others = from === undefined || from === source ? alternativesTo(chosen, choices) : []
+  const hint = others.length > 0 ? `; for another, give ${others.map((each) => `--from ${each}`).join(' or ')}` : ''
+  const note = `using the ${source} entry ${name} of server.json${hint}`
   return { entry, notes: source === 'oci' ? [note, containerNote] : [note] }
+}
+
+/** A way to run the server. `name` is the package's name, or the remote's URL. */
+type Choice = { readonly source: Source; readonly name: string; readonly part: Remote | Package }
+
+/** In the order of preference: by source, then stdio before streamable HTTP before SSE, then as in the file. */
+function choicesIn({ remotes, packages }: z.output<typeof serverJson>): Choice[] {
+  const packagesOf = (source: Source, types: readonly string[], transports: readonly string[]): Choice[] =>
+    transports
+      .flatMap((type) => packages.filter((each) => types.includes(each.registryType) && each.transport.type === type))
+      .map((part) => ({ source, name: part.identifier, part }))
+  const anyTransport = ['stdio', 'streamable-http', 'sse']
+  return [
+    ...remotes
+      .toSorted((a, b) => Number(a.type === 'sse') - Number(b.type === 'sse'))
+      .map((part) => ({ source: 'remote', name: part.url, part }) as const),
+    ...packagesOf('npm', ['npm'], anyTransport),
+    ...packagesOf('pypi', ['pypi'], anyTransport),
+    // A command that listens needs a sandbox, in which Docker cannot run.
+    ...packagesOf('oci', ['oci', 'docker'], ['stdio']),
+  ]
+}
+
+/** The value of `from` for each choice: its source if it is the first of those, or else its name. */
+function selectorsOf(choices: readonly Choice[]): string[] {
+  const firstOf = (source: Source): Choice | undefined => choices.find((each) => each.source === source)
+  return [...new Set(choices.map(({ source, name }) => (firstOf(source)?.name === name ? source : name)))]
+}
+
+function alternativesTo({ source }: Choice, choices: readonly Choice[]): string[] {
+  return selectorsOf(choices).filter((each) => each !== source)
+}
+
+function whyUnsupported(packages: readonly Package[]): string {
+  const others = packages.map(({ registryType, transport }) => `${registryType} over ${transport.type}`).join(', ')
+  const bundle = packages.find(({ registryType }) => registryType === 'mcpb')?.identifier
+  const remedy = bundle === undefined ? 'give the command or URL yourself' : `download ${bundle} and add that file`
+  return `it has no remote, no npm or PyPI package, and no image that uses stdio${others && ` (only ${others})`}; ${remedy}`
 }
 
 /** Files from before September 2025 use snake_case. */
@@ -96,7 +130,7 @@ const packageSchema = camelCased({
   registryBaseUrl: z.string().optional(),
   identifier: z.string(),
   version: z.string().optional(),
-  transport: z.object({ type: z.string() }).default({ type: 'stdio' }),
+  transport: camelCased({ type: z.string(), url: z.string().default(''), headers: inputs }).prefault({ type: 'stdio' }),
   runtimeArguments: inputs,
   packageArguments: inputs,
   environmentVariables: inputs,
@@ -107,12 +141,13 @@ const serverJson = camelCased({
   packages: z.array(packageSchema).default([]),
 })
 type Input = z.output<typeof input>
+type Remote = z.output<typeof remote>
 type Package = z.output<typeof packageSchema>
 
 const packageNames = /^(?:@[\w~-][\w.~-]*\/)?\w[\w.~-]*$/
 const exactVersions = { npm: /^v?\d+\.\d+\.\d+(?:[-+][\w.+-]+)?$/, pypi: /^v?\d(?!.*\.x\b)[\w.!+-]*$/ }
 
-function remoteEntry(given: z.output<typeof remote>, values: Values): Record<string, unknown> {
+function remoteEntry(given: Remote, values: Values): Record<string, unknown> {
   const headers = values.named(given.headers, (name) => `-H '${name}: VALUE'`)
   return { url: values.fill(given.url, given.variables), ...(given.type === 'sse' && { type: 'sse' }), headers }
 }
@@ -127,6 +162,8 @@ function packageEntry(given: Package, version: string, values: Values): Record<s
   // The public registries are left to the node's settings, which may name a mirror. Elsewhere, the same name is another
   // package.
   const isPublic = !registry || /^https:\/\/(?:[\w-]+\.npmjs\.(?:org|com)|pypi\.org)(?:\/|$)/.test(registry)
+  const isStdio = given.transport.type === 'stdio'
+  if (!isStdio) values.require(given.transport.url)
   const args = [
     ...(isNpm ? ['-y'] : []),
     ...(isPublic ? [] : [`${isNpm ? '--registry' : '--default-index'}=${settings.literal(registry)}`]),
@@ -135,7 +172,24 @@ function packageEntry(given: Package, version: string, values: Values): Record<s
     ...values.arguments(given.packageArguments),
   ]
   const env = values.named(given.environmentVariables, (name) => `-e ${name}=VALUE`)
-  return { command: isNpm ? 'npx' : 'uvx', args, env }
+  return { command: isNpm ? 'npx' : 'uvx', args, env, ...(!isStdio && { listen: listenOf(given, values) }) }
+}
+
+/** The URL of a package may refer to its arguments and variables, so those must be resolved first. */
+function listenOf({ identifier, transport }: Package, values: Values): ListenSettings | undefined {
+  const { settings } = values
+  const header = transport.headers.find(({ isRequired }) => isRequired === true)
+  if (header !== undefined)
+    throw settings.invalid(
+      `${identifier} needs the header ${header.name}, which a node cannot send to a command; run it yourself, and add its URL`,
+    )
+  const url = URL.parse(values.fillFromResolved(transport.url))
+  if (settings.hasMissing) return undefined
+  if (url?.protocol !== 'http:' || !namesLoopback(url.hostname))
+    throw settings.invalid(
+      `with its inputs, the URL ${JSON.stringify(transport.url)} of ${identifier} is not like http://localhost:PORT/PATH; correct the inputs, or give the command and --listen yourself`,
+    )
+  return { port: Number(url.port || 80), path: url.pathname + url.search }
 }
 
 /** Newer files have the whole reference in `identifier`. Older ones give its registry and its tag apart. */
@@ -154,6 +208,8 @@ function imageEntry(given: Package, values: Values, provided: readonly string[])
 /** Resolves the file's inputs. */
 class Values {
   readonly settings: Settings
+  /** The inputs that the URL of a package refers to, and their values once they are known. */
+  readonly #inUrl = new Map<string, string | undefined>()
 
   constructor(settings: Settings) {
     this.settings = settings
@@ -163,7 +219,7 @@ class Values {
   named(list: readonly Input[], flagOf: (name: string) => string): Record<string, string> {
     const entries = list
       .filter(({ name }) => !this.settings.provides(name))
-      .map((each) => [each.name, this.#valueOf(each, each.name, flagOf(each.name))] as const)
+      .map((each) => [each.name, this.#resolve(each, each.name, flagOf(each.name))] as const)
     return Object.fromEntries(entries.flatMap(([name, value]) => (value === undefined ? [] : [[name, value]])))
   }
 
@@ -172,7 +228,7 @@ class Values {
       const isNamed = each.type === 'named'
       const key = isNamed ? each.name.replace(/^-+/, '') : (each.valueHint ?? each.name)
       const isSwitch = isNamed && each.format === 'boolean' && each.value === undefined
-      const value = this.#valueOf(isSwitch && each.isRequired ? { default: 'true', ...each } : each, key)
+      const value = this.#resolve(isSwitch && each.isRequired ? { default: 'true', ...each } : each, key)
       if (value === undefined || (isSwitch && value === 'false')) return []
       if (!isNamed) return [value]
       return isSwitch || value === '' ? [this.settings.literal(each.name)] : [this.settings.literal(each.name), value]
@@ -184,6 +240,28 @@ class Values {
     return this.settings.fill(template, variable, (name) =>
       Object.hasOwn(declared, name) ? (this.#valueOf({ ...declared[name], isRequired: true }, name) ?? '') : undefined,
     )
+  }
+
+  /** Makes the inputs that a package's URL refers to required, because the node must know the port. */
+  require(url: string): void {
+    for (const [, name = ''] of url.matchAll(variable)) this.#inUrl.set(name, undefined)
+  }
+
+  fillFromResolved(url: string): string {
+    return this.settings.fill(url, variable, (name) => {
+      if (this.settings.provides(name))
+        throw this.settings.invalid(`its URL needs ${name} too, so give it with --input ${name}=VALUE instead of -e`)
+      return this.#inUrl.get(name) ?? this.settings.take({ name, isRequired: true })[0] ?? ''
+    })
+  }
+
+  /** Like `#valueOf`, for an argument or a variable. */
+  #resolve(each: Input, key: string, flag?: string): string | undefined {
+    const names = [key, each.name, each.valueHint ?? ''].filter((name) => this.#inUrl.has(name))
+    if (names.length === 0) return this.#valueOf(each, key, flag)
+    const value = this.#valueOf({ ...each, isRequired: true }, key)
+    for (const name of names) this.#inUrl.set(name, value ?? '')
+    return value
   }
 
   /**

@@ -44,6 +44,10 @@ export class Settings {
     this.#provided = new Set(provided.map((name) => name.toLowerCase()))
   }
 
+  get hasMissing(): boolean {
+    return this.#missing.size > 0
+  }
+
   provides(name: string): boolean {
     return this.#provided.has(name.toLowerCase())
   }

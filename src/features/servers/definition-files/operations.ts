@@ -16,7 +16,11 @@ export const serverRead = defineOperation({
       file: z.string().max(255).optional().describe("The file's name, which tells JSON, YAML and TOML apart."),
       upload: z.string().max(64).optional().describe('The digest of the bundle whose manifest the text is.'),
       name: z.string().max(200).optional().describe('The server to take from a file with several.'),
-      from: z.string().max(20).optional().describe('The part of a `server.json`: remote, npm, pypi or oci.'),
+      from: z
+        .string()
+        .max(300)
+        .optional()
+        .describe('The part of a `server.json`: remote, npm, pypi, oci, or the name of a package.'),
       inputs: z.record(z.string(), z.array(z.string()).max(100)).optional().describe('The values of its settings.'),
     }),
   output: () =>
