@@ -22,7 +22,7 @@ const overridable = configKeys.filter(
 const keyOfVariable = new Map(overridable.map((key) => [variableName(key.path), key]))
 
 /** Variables that Quorate's commands read and that are not configuration keys. */
-const otherVariables: readonly string[] = ['QUORATE_URL', 'QUORATE_API_KEY', 'QUORATE_CA_FILE']
+const otherVariables: readonly string[] = ['QUORATE_URL', 'QUORATE_API_KEY', 'QUORATE_CA_FILE', 'QUORATE_CATALOG_URL']
 
 /** `consensus.heartbeatMs` -> `QUORATE_CONSENSUS_HEARTBEAT_MS`. */
 export function variableName(path: readonly string[]): string {

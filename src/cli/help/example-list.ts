@@ -22,11 +22,14 @@ version
 server list
 server list --health unhealthy
 server show memory
+server search postgres
 server add docs https://mcp.example.org/mcp # A hosted server
 server add memory --volume -e 'MEMORY_FILE_PATH=\${QUORATE_VOLUME}/memory.jsonl' -- npx -y @modelcontextprotocol/server-memory # A command whose data follows it between nodes
 server add notes --sandbox -- npx -y @modelcontextprotocol/server-memory # Each user's files follow that user
 server add search --stateless -- npx -y search-server # A command that remembers nothing, so users share one process
 server add greeter --upload ./greeter -- node main.mjs # Your own code, sent to every node
+server add desk --upload . --listen 8000 -- uv run server.py # Your own code, if it speaks HTTP
+server add db --catalog io.github.example/postgres # A server that "server search" lists
 server add notes --file .mcp.json # The entry "notes" in a client's file
 server update memory --set timeoutMs=5000
 server update greeter --upload ./greeter # A new version of that code

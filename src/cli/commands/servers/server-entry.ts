@@ -2,6 +2,7 @@
 import { Option, type Command } from 'commander'
 import { parseOrThrow } from '../../../config/document/parse.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { listenPathDefault, type ListenSettings } from '../../../model/server/listen.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { wholeNumberOption } from '../../command.ts'
 import type { Terminal } from '../../printers/terminal.ts'
@@ -13,7 +14,18 @@ import { sandboxKeysOf, takesSandbox, type SandboxOptions } from './server-sandb
 export type EntryOptions = Readonly<
   Partial<
     Record<
-      'url' | 'openapi' | 'upload' | 'file' | 'from' | 'replicas' | 'spread' | 'tlsCert' | 'tlsKey' | 'tlsCa',
+      | 'url'
+      | 'openapi'
+      | 'upload'
+      | 'file'
+      | 'catalog'
+      | 'from'
+      | 'listen'
+      | 'replicas'
+      | 'spread'
+      | 'tlsCert'
+      | 'tlsKey'
+      | 'tlsCa',
       string
     > &
       Record<'env' | 'header' | 'input' | 'where' | 'domain' | 'set', string[]>
@@ -21,7 +33,7 @@ export type EntryOptions = Readonly<
 > &
   PackageOptions &
   SandboxOptions &
-  Readonly<Partial<Record<'api' | 'exclusive' | 'volume' | 'userVolumes' | 'stateless' | 'stateful', boolean>>>
+  Readonly<Partial<Record<'api' | 'exclusive' | 'volume' | 'userVolumes' | 'stateless' | 'stateful' | 'yes', boolean>>>
 
 type Entry = Record<string, unknown>
 
@@ -36,9 +48,13 @@ export function takesEntry(command: Command): Command {
       '-f, --file <file>',
       "read an entry, a client's file, a server.json, an .mcpb bundle or a Docker catalog entry; - for stdin",
     )
-    .option('--from <remote|npm|pypi|oci>', 'the part of a server.json to use (default: the first that it has)')
+    .option(
+      '--from <remote|npm|pypi|oci>',
+      'the part of a server.json to use, or the name of one of its packages (default: the first that it has)',
+    )
     .option('--input <name=value>', 'value that the file asks for (repeatable)', collect)
     .option('-e, --env <name=value>', 'environment variable of the command (repeatable)', collect)
+    .option('--listen <port[/path]>', 'the command speaks MCP over HTTP on this port (default path: /mcp)')
     .option('-H, --header <name:value>', 'header to send to the URL (repeatable)', collect)
     .option('--api', 'the URL is a plain HTTP API, with the tools get, post, put, patch and delete')
     .option('--openapi <url|file>', 'the URL is an HTTP API, with a tool for each operation of this document')
@@ -87,6 +103,7 @@ export async function entryFrom(
   for (const [key, value] of pairs('--header', given.header, /[:=]/)) set(['headers', key], value.trim())
   for (const [key, value] of pairs('--where', given.where, /=/)) set(['placement', 'where', key], value)
   if (given.replicas !== undefined) set(['placement', 'replicas'], replicasOption(given.replicas, given))
+  if (given.listen !== undefined) set(['listen'], listenOption(given.listen))
   if (given.api && !entry['api']) set(['api'], true)
   set(['api', 'openapi'], given.openapi)
   set(['tls', 'cert'], given.tlsCert)
@@ -109,6 +126,13 @@ export async function entryFrom(
       `give a URL, a command after --, --file or other options; ${given.url === undefined ? 'see --help' : "--url names the Quorate node, and the server's URL follows its name"}`,
     )
   return entry
+}
+
+function listenOption(text: string): ListenSettings {
+  const [, port, path = listenPathDefault] = /^(\d{1,5})(\/.*)?$/.exec(text) ?? []
+  if (port === undefined)
+    throw new OperatingError('bad-request', '--listen takes a port and an optional path, for example 8000 or 8000/sse')
+  return { port: Number(port), path }
 }
 
 /** Null stands for every eligible node. */
@@ -138,22 +162,25 @@ async function fromTarget(
   return entryFromText(terminal, { ...wanted, file: 'the entry', format: 'json', text: first })
 }
 
-async function fromFile(terminal: Terminal, name: string, given: EntryOptions & Context): Promise<Entry> {
-  const { file, from, input, env, header, isNew, platform = 'linux' } = given
-  if (file === undefined) {
-    if ((from ?? input) === undefined) return {}
-    throw new OperatingError('bad-request', '--from and --input need --file')
-  }
+async function fromFile(
+  terminal: Terminal,
+  name: string,
+  given: EntryOptions & Context & { target: readonly string[] },
+): Promise<Entry> {
+  const { file, catalog, from, input, env, header, isNew, platform = 'linux' } = given
   const provided = [...variablesOf(env), ...pairs('--header', header, /[:=]/)].map(([key]) => key)
-  return entryFromFile(terminal, {
-    name,
-    file,
-    from,
-    provided,
-    platform,
-    takesOnly: isNew,
-    inputs: pairs('--input', input, /=/),
-  })
+  const wanted = { name, from, provided, platform, takesOnly: isNew, inputs: pairs('--input', input, /=/) }
+  if (file !== undefined) return entryFromFile(terminal, { ...wanted, file })
+  if (catalog !== undefined) {
+    if (given.target.length > 0)
+      throw new OperatingError(
+        'bad-request',
+        '--catalog supplies the command or URL; remove yours, or remove --catalog',
+      )
+    return (await import('./catalog-entry.ts')).entryFromCatalog(terminal, catalog, wanted, given)
+  }
+  if ((from ?? input) === undefined) return {}
+  throw new OperatingError('bad-request', `--from and --input need --file${isNew ? ' or --catalog' : ''}`)
 }
 
 /** Quotes belong to the value, unless the text is a whole line of a shell script, such as `export NAME="a b"`. */

@@ -34,12 +34,21 @@ export async function entryFromFile(terminal: Terminal, wanted: Wanted): Promise
   return entryFromText(terminal, { ...wanted, text })
 }
 
-/** On a terminal, it asks for the settings that the file needs. */
 export async function entryFromText(terminal: Terminal, given: ServerFile): Promise<Record<string, unknown>> {
+  return (await readWithAnswers(terminal, given)).entry
+}
+
+type Answered = Pick<ServerFile, 'inputs'> & {
+  readonly entry: Record<string, unknown>
+  readonly settings: readonly Setting[]
+}
+
+/** On a terminal, it asks for the settings that the file needs. The `inputs` of the result include the answers. */
+export async function readWithAnswers(terminal: Terminal, given: ServerFile): Promise<Answered> {
   const { readServerFile } = await import('../../../config/server-files/read.ts')
   let reading = readServerFile(given)
+  const inputs = [...given.inputs]
   if (reading.entry === null && canAsk(terminal)) {
-    const inputs = [...given.inputs]
     for (const setting of reading.settings.filter(({ isMissing }) => isMissing))
       for (const value of await ask(terminal, setting)) inputs.push([setting.name, value])
     reading = readServerFile({ ...given, inputs })
@@ -47,7 +56,7 @@ export async function entryFromText(terminal: Terminal, given: ServerFile): Prom
   if (reading.entry === null) throw reading.missing
   for (const note of reading.notes) say(terminal, oneLine(note))
   for (const warning of reading.warnings) warn(terminal, oneLine(warning))
-  return reading.entry
+  return { entry: reading.entry, settings: reading.settings, inputs }
 }
 
 async function ask(terminal: Terminal, { name, description, isSecret, isList }: Setting): Promise<string[]> {

@@ -19,7 +19,8 @@ import { serverFreeNames } from '../../../features/security/trust/operations.ts'
 import { defaultInstallNote, withInstallKey } from '../../../model/server/server-defaults.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { pause } from '../../../std/pause.ts'
-import { onward, wholeNumberOption, type CommandContext, type NodeOptions } from '../../command.ts'
+import { exitCodes } from '../../exit-codes.ts'
+import { onward, printsJson, wholeNumberOption, type CommandContext, type NodeOptions } from '../../command.ts'
 import { verbsOf, type Invocation } from '../../node-command.ts'
 import { printJson, printJsonText } from '../../printers/printers.ts'
 import {
@@ -88,7 +89,21 @@ export function addServer(program: Command, context: CommandContext): void {
       ]),
     )
   verb('show <name>', "show a server's definition and replicas, and explain their placement", show)
+  printsJson(server.command('search <words...>').description('find published servers in the MCP Registry')).action(
+    (words: string[], { json }: NodeOptions) =>
+      context.run(async () => {
+        await (await import('./catalog-search.ts')).searchCatalog(context.terminal, words, json === true)
+        return exitCodes.done
+      }),
+  )
   waits(takesUpload(takesEntry(verb('add <name>', 'register a server in the whole cluster', add))))
+    .addOption(
+      new Option('--catalog <id[@version]>', 'add a published server that "server search" lists').conflicts([
+        'file',
+        'upload',
+      ]),
+    )
+    .option('--yes', 'do not ask before adding a server from the catalog')
   waits(
     takesUpload(takesEntry(verb('update <name>', 'change keys of a registered server, replica by replica', update))),
   )
