@@ -168,12 +168,12 @@ export class Pool {
   }
 
   /**
-   * Evicts what one more process needs, or returns the refusal. `spared` is that process, if it is in the pool already.
+   * Evicts what one more process needs, or returns the refusal. `known` is that process, if it is in the pool already.
    */
-  #makeRoom(quota: Quota, claim: CapacityClaim, spared: PooledProcess | undefined): OperatingError | null {
-    const isNew = spared === undefined
+  #makeRoom(quota: Quota, claim: CapacityClaim, known: PooledProcess | undefined): OperatingError | null {
+    const isNew = known === undefined
     const mayGo = (process: PooledProcess): boolean =>
-      process !== spared && (claim === 'any' || process.loss === 'nothing')
+      process !== known && (claim === 'any' || process.loss === 'nothing')
     const own = [...this.#all].filter((process) => process.quota === quota)
     // Processes exit slowly. Limit them, so that rapid opening and closing cannot pile them up.
     if (isNew && own.filter(({ phase }) => phase !== 'open').length > quota.max)

@@ -17,7 +17,7 @@ export abstract class PooledProcess {
   /** Set if it runs with the credentials of an account, whose own connection is in the pool too. */
   readonly parent: PooledProcess | undefined
   readonly stopped = Promise.withResolvers<void>()
-  key: string
+  readonly key: string
   phase: 'open' | 'leaving' | 'stopping' = 'open'
   callers = 0
   /** Monotonic time. */

@@ -13,7 +13,7 @@ export type ProcessRecord = {
   readonly definition: number
   /** Its package has a release that the registry offered only while nobody asked for an update. */
   readonly isUnwanted?: boolean
-  /** The account that the node started it for, or `spare`. */
+  /** The account that the node started it for. */
   readonly owner?: string
   /** The name of its volume's directory. */
   readonly volume?: string

@@ -32,7 +32,6 @@ const scripts = {
   },
 }
 const spread = { command: 'notes', isolation: 'principal', lostState: 'notify', placement: { users: 'spread' } }
-/** A sandbox rules out a spare, so the server has exactly its users' processes. */
 const confined = { ...spread, sandbox: true }
 
 function scenario({ entry = spread, node = {}, policies = [], users = 2 }, play) {
@@ -356,31 +355,9 @@ describe('the memory budget', () => {
     }))
 })
 
-describe('a spare process', () => {
-  const env = { START_MS: '3000' }
-
-  it('serves the next new user at once, and only that one', () =>
-    scenario({ entry: { ...spread, env }, users: 3 }, async (t) => {
-      await t.call(0, 'add', { text: 0 })
-      for (const user of [1, 2]) {
-        await t.sleep(4000)
-        const { text, ms } = await t.call(user, 'add', { text: user })
-        expect([text, ms < 500]).toEqual([`1:${user}`, true])
-      }
-      await t.sleep(4000)
-      expect(t.cluster.processesOf('notes')).toHaveLength(4)
-    }))
-
-  it('is taken over while it starts, and so costs no user its capacity', () =>
-    scenario({ entry: { ...spread, env }, node: { processMemory: '60MiB' } }, async (t) => {
-      await t.call(0, 'add')
-      expect(await t.call(1, 'add', { text: 1 })).toMatchObject({ text: '1:1' })
-    }))
-
-  it("is not kept where a process has its user's home", () =>
-    scenario({ entry: { ...confined, env } }, async (t) => {
-      await t.call(0, 'add')
-      await t.sleep(4000)
-      expect(t.cluster.processesOf('notes')).toHaveLength(1)
-    }))
-})
+it('runs no process but those of its users', () =>
+  scenario({}, async (t) => {
+    await t.call(0, 'add')
+    await t.sleep(4000)
+    expect(t.cluster.processesOf('notes')).toHaveLength(1)
+  }))

@@ -62,14 +62,6 @@ export function overlaps(history: History): string[] {
   )
 }
 
-/** A spare starts for nobody, and belongs to the first who calls it. */
-function hasSameUser({ calls }: History, earlier: ProcessRecord, process: ProcessRecord): boolean {
-  if (process.owner === 'spare') return false
-  if (earlier.owner !== 'spare') return earlier.owner === process.owner
-  const [before, now] = [earlier, process].map((each) => calls.find((call) => call.process === each)?.client.person)
-  return before !== undefined && before === now
-}
-
 const isNeighbour = (a: ProcessRecord, b: ProcessRecord): boolean => a.node === b.node && a.server === b.server
 
 /** A user's process starts only when their last one has exited. */
@@ -77,9 +69,7 @@ export function earlyStarts(history: History): string[] {
   const owned = history.processes.filter(({ server, owner }) => isPerUser(history, server) && owner)
   return owned.flatMap((process) => {
     const isExiting = ({ closedAt, exitedAt }): boolean => closedAt < process.openedAt && exitedAt > process.openedAt
-    const isEarly = owned.some(
-      (each) => isNeighbour(each, process) && isExiting(each) && hasSameUser(history, each, process),
-    )
+    const isEarly = owned.some((each) => isNeighbour(each, process) && isExiting(each) && each.owner === process.owner)
     if (!isEarly || isExempt(history, 'earlyStart', process)) return []
     return `${describe(process)} did not wait for the exit of its user's last one`
   })

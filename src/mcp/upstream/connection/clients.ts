@@ -71,7 +71,7 @@ export type PooledClient = ClientSession & {
   /** The key of its connection, if it gets one of its own. */
   readonly owner: string
   /** It exists only so that parallel calls can be asked for input, and no client relies on its state. */
-  readonly isSpare: boolean
+  readonly isExtra: boolean
 }
 
 export function isSubscribed({ subscriptions }: ClientSession, server: ServerName): boolean {

@@ -168,8 +168,8 @@ export class PooledCalls {
       },
       growthMs: server.link.kind === 'stdio' ? processGrowthMs : 0,
       created: (session) => {
-        const isSpare = unassigned !== subscriptions
-        const connection = { owner: isSpare ? `${owner}+${session.id}` : owner, isSpare }
+        const isExtra = unassigned !== subscriptions
+        const connection = { owner: isExtra ? `${owner}+${session.id}` : owner, isExtra }
         this.#add(session, client, unassigned, connection)
         // Only the first session subscribes.
         unassigned = new StreamSubscriptions()
@@ -195,7 +195,7 @@ export class PooledCalls {
     session: PooledSession,
     { capabilities, clientInfo, logLevel }: ClientEnvelope,
     subscriptions: StreamSubscriptions,
-    connection: Pick<PooledClient, 'owner' | 'isSpare'>,
+    connection: Pick<PooledClient, 'owner' | 'isExtra'>,
   ): void {
     const { server, node, version, clients } = this.#options
     this.#sessions.set(session.id, { session, subscriptions })

@@ -149,7 +149,7 @@ export class MainConnection {
       .then(() => this.#options.hasSiblings() && this.standBy())
   }
 
-  /** Another connection has ended. The delay spares a start when one client follows another. */
+  /** Another connection has ended. The delay saves a start when one client follows another. */
   returnLater(): void {
     if (!this.#isOnStandby || this.#stopped.signal.aborted) return
     const { clock, limits } = this.#options

@@ -4,7 +4,6 @@
  */
 import { anonymousKey, callerKeys } from '../../../model/identity/caller.ts'
 import { isolatedProcesses, type ConfiguredServer } from '../../../model/server/configured-server.ts'
-import { isPersonal } from '../../../model/server/credential-references.ts'
 import type { SessionId } from '../../../model/ids.ts'
 import type { Principal, RequestContext } from '../../../model/identity/principal.ts'
 import { asksOnOneConnection } from '../../../model/server/questions.ts'
@@ -28,7 +27,11 @@ import type { ClientSession } from './upstream.ts'
 export type Owner = {
   /** For a caller or a stateless client, it begins with the key of the caller's credential. */
   readonly key: string
-  readonly kind: 'session' | 'caller' | 'credential' | 'spare' | 'listing'
+  /**
+   * `caller` is a user, a run or a stateless client. A `lease` is a further process for a stateless client's parallel
+   * calls. A `listing` process takes no calls.
+   */
+  readonly kind: 'session' | 'caller' | 'credential' | 'lease' | 'listing'
   /** Sent in `initialize`. */
   readonly identity: Identity
   /** How long the connection stays without a call. */
@@ -92,8 +95,8 @@ export function sessionOwner(session: SessionId, client: ClientSession): Owner {
 }
 
 function statelessOwner({ transport, isInferred }: Sharing, client: PooledClient): Owner {
-  const idleMs = client.isSpare || (transport !== 'stdio' && isInferred) ? briefMs : dayMs
-  return { key: client.owner, kind: client.isSpare ? 'spare' : 'caller', identity: client, idleMs }
+  const idleMs = client.isExtra || (transport !== 'stdio' && isInferred) ? briefMs : dayMs
+  return { key: client.owner, kind: client.isExtra ? 'lease' : 'caller', identity: client, idleMs }
 }
 
 /** A principal's connection stands in for the server itself, so it does not idle out. */
@@ -125,15 +128,6 @@ export function mainIdentity(server: ConfiguredServer, version: string): Identit
   return sharingOf(server).keepsUserState && server.questions === true
     ? { ...node, capabilities: everyCapability }
     : node
-}
-
-/**
- * Whether the node starts a process ahead of time for the next new user (spare.ts). That is not possible with a
- * sandbox, a package or a volume, which bind a user's home or files to a process when it is spawned.
- */
-export function keepsSpare(server: ConfiguredServer): boolean {
-  const bindsFiles = server.sandbox ?? server.package ?? server.volume
-  return spreadsUsers(server) && server.link.kind === 'stdio' && !bindsFiles && !isPersonal(server)
 }
 
 export function quotaOf(latest: () => ConfiguredServer): Quota {

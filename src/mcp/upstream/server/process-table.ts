@@ -69,18 +69,11 @@ export class ProcessTable {
     else this.#byKey.delete(row.key)
   }
 
-  /** Gives a running process to another owner. */
-  reassign(process: ServerProcess, owner: Owner): void {
-    this.delete(process)
-    this.add(Object.assign(process, { owner, key: owner.key })).expireWhenIdle()
-  }
-
   /** Returns the owner's process, with capacity for it, and adds one if necessary. */
   use(host: Host, owner: Owner, isContinued: boolean, claim: CapacityClaim): ServerProcess | OperatingError {
     const { pool, server, account } = host.options
     if (host.isStopped) return notSent(server.name, 'is being stopped').error
-    const known = this.find(owner.key, host) ?? host.spare.giveTo(owner)
-    return pool.use(known, { quota: host.quota, claim, parent: account }, () => {
+    return pool.use(this.find(owner.key, host), { quota: host.quota, claim, parent: account }, () => {
       const process = this.add(new ServerProcess(host, owner, isContinued))
       host.members.add(process)
       this.#unwatch ??= this.#watchCallers(host)

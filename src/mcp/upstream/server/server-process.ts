@@ -27,9 +27,8 @@ export class ServerProcess extends PooledProcess {
   readonly shared: SharedSessions | null
   /** The sessions that use it. */
   readonly sessions = new Set<SessionId>()
-  /** It changes once, when a spare gets its user. */
-  owner: Owner
-  /** False for a spare, and for a process that was started in advance, until its first call. */
+  readonly owner: Owner
+  /** False for a process that was started in advance, until its first call. */
   wasCalled = false
   /** That of its first call, or the one for whom it was started. */
   principal: Principal | null | undefined
@@ -88,7 +87,6 @@ export class ServerProcess extends PooledProcess {
         await Promise.all([connection.listen(), this.#audience.attach(connection)])
         return () => {
           for (const each of this.sessions) host.lists.recheck(each)
-          host.spare.replenish(this)
           host.noteStart(this.key)
         }
       },
@@ -125,7 +123,7 @@ export class ServerProcess extends PooledProcess {
 
   get loss(): Loss {
     if (this.hasSubscribers) return 'subscriptions'
-    if (!this.isActive || this.owner.kind === 'spare' || this.owner.kind === 'listing') return 'nothing'
+    if (!this.isActive || this.owner.kind === 'lease' || this.owner.kind === 'listing') return 'nothing'
     // A process that was started in advance is about to take over from one with state.
     return this.#isWritten || !this.wasCalled ? 'state' : 'start'
   }
@@ -133,7 +131,7 @@ export class ServerProcess extends PooledProcess {
   /** Null unless it serves an owner. A subscription counts as a call that has just ended. */
   get user(): KnownUser | null {
     const { key, kind, identity, idleMs } = this.owner
-    if (!this.isActive || kind === 'spare' || kind === 'listing') return null
+    if (!this.isActive || kind === 'lease' || kind === 'listing') return null
     const { protocolVersion, capabilities, clientInfo } = identity
     const owner = { kind, idleMs, identity: { protocolVersion, capabilities, clientInfo } }
     const { options, main } = this.host
@@ -207,9 +205,8 @@ export class ServerProcess extends PooledProcess {
   }
 
   protected onRemoved(): void {
-    const { options, spare, main } = this.host
+    const { options, main } = this.host
     options.table.delete(this)
-    spare.endIfAlone()
     main.returnLater()
   }
 
@@ -235,10 +232,8 @@ export class ServerProcess extends PooledProcess {
   }
 
   #onLost(wasReady: boolean): void {
-    const { spare, main, members } = this.host
+    const { main, members } = this.host
     this.#audience.detach()
-    if (this === spare.process) void this.remove()
-    spare.endIfAlone({ countsClosed: false })
     const loops = Array.from(members, ({ loop }) => loop)
     if (!wasReady && !loops.some(({ isActive }) => isActive)) main.verify(loops.flatMap(({ exits }) => exits))
     main.returnLater()

@@ -53,7 +53,6 @@ import { callerOwner, claimOf, ownerKeyOf, ownerOfCall, quotaOf, sessionOwner } 
 import { isPassive, passiveAnswer } from './passive-calls.ts'
 import type { ClientNotification, ProcessTable } from './process-table.ts'
 import type { ServerProcess } from './server-process.ts'
-import { Spare } from './spare.ts'
 import type { ClientSession } from './upstream.ts'
 import { isEventStream } from '../../calls/event-streams.ts'
 
@@ -97,7 +96,6 @@ export class ServerUpstreams implements Connections {
   readonly main: MainConnection
   readonly quota: Quota
   readonly lists: SessionListings
-  readonly spare: Spare = new Spare(this)
   readonly answeringLists: AnsweringListings | null
   /** Its processes, until they have stopped. */
   readonly members = new Set<ServerProcess>()
@@ -290,7 +288,6 @@ export class ServerUpstreams implements Connections {
       if (status === 'ready') this.#publish()
     }
     for (const { loop } of [this.main, ...this.members]) loop.reconfigure()
-    this.spare.reconfigure()
   }
 
   async #perform(call: Call, sending: Sending): Promise<Outcome> {
