@@ -127,12 +127,12 @@ export class Pool {
   /** Returns the owner's process with capacity for it: the `known` one, or else a new one. */
   use<Process extends PooledProcess>(
     known: Process | undefined,
-    { quota, claim, parent }: { quota: Quota; claim: CapacityClaim; parent?: PooledProcess | undefined },
+    { quota, claim }: { quota: Quota; claim: CapacityClaim },
     create: () => Process,
   ): Process | OperatingError {
     if (known !== undefined && claim !== 'trial') this.#outsideBudget.delete(known)
-    if (known !== undefined && (known.isActive || known.callers > 0 || !known.counts)) return known
-    const refusal = parent?.counts === true ? null : this.#makeRoom(quota, claim, known)
+    if (known !== undefined && (known.isActive || known.callers > 0)) return known
+    const refusal = this.#makeRoom(quota, claim, known)
     if (refusal !== null) return refusal
     if (known !== undefined) return known
     const process = create()
@@ -181,9 +181,9 @@ export class Pool {
     if (quota.isProgram) this.#measure()
     const hasCapacity = (): boolean =>
       quota.mayGrow && this.#victims(this.#typicalOf(quota.server), () => false).isEnough
-    const isFull = (): boolean => isNew && own.filter(({ counts }) => counts).length >= quota.max && !hasCapacity()
+    const isFull = (): boolean => isNew && own.filter(isOpen).length >= quota.max && !hasCapacity()
     while (isFull()) {
-      const [process] = inEvictionOrder(own.filter((each) => each.counts && mayGo(each)))
+      const [process] = inEvictionOrder(own.filter(mayGo))
       if (process === undefined) return this.#refusal(quota, 'isolatedMax')
       this.#evict(process, 'isolatedMax')
     }
@@ -224,7 +224,7 @@ export class Pool {
    * are stopping. So a server that locks its files still serves one client after another.
    */
   #exitsBefore(process: PooledProcess): PooledProcess[] {
-    const { quota, key, parent } = process
+    const { quota, key, account } = process
     const all = [...this.#all]
     const stopping = all.filter(({ phase }) => phase === 'stopping')
     // A process without a volume may still be writing the files that its owner's volume starts with.
@@ -232,13 +232,13 @@ export class Pool {
     const seeding = quota.isExclusive ? this.ownedBy(quota.server, key).filter(isSeeding) : []
     if (stopping.length === 0) return seeding
     const own = all.filter((each) => each.quota === quota)
-    const isAlone = !own.some((each) => each !== process && each.parent === parent && each.phase === 'open')
-    const isAtMax = own.filter(({ phase, counts }) => counts || phase === 'stopping').length > quota.max
+    const isAlone = !own.some((each) => each !== process && each.account === account && each.phase === 'open')
+    const isAtMax = own.filter(({ phase }) => phase !== 'leaving').length > quota.max
     const isOverBudget = quota.isProgram && this.#isBound(quota) && this.usedBytes > this.budgetBytes
     const isAwaited = (each: PooledProcess): boolean =>
-      (each.quota === quota && (isAtMax || (isAlone && each.parent === parent))) ||
+      (each.quota === quota && (isAtMax || (isAlone && each.account === account))) ||
       (isOverBudget && each.quota.isProgram) ||
-      (quota.isProgram && each.key === key && each.quota.server === quota.server)
+      (quota.isProgram && (each.key === key || each.account === key) && each.quota.server === quota.server)
     return [...seeding, ...stopping.filter(isAwaited)]
   }
 
@@ -342,7 +342,7 @@ export class Pool {
     for (const each of processes) {
       if (this.#outsideBudget.has(each)) continue
       const { quota, isActive, pid, phase, callers, sample } = each
-      const isAboutToStart = !isActive && callers > 0 && each.counts
+      const isAboutToStart = !isActive && callers > 0 && phase === 'open'
       if (!quota.isProgram || !(isActive || isAboutToStart || phase === 'stopping')) continue
       const isMeasured = phase === 'stopping' || sample?.pid === pid
       bytes += (isMeasured && sample?.bytes) || this.#typicalOf(quota.server)
@@ -381,6 +381,7 @@ function inEvictionOrder(processes: readonly PooledProcess[]): PooledProcess[] {
     .map(({ process }) => process)
 }
 
+const isOpen = ({ phase }: PooledProcess): boolean => phase === 'open'
 const rankOf = ({ loss }: PooledProcess): number => losses.indexOf(loss)
 const stateRank = losses.indexOf('state')
 const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0)

@@ -14,8 +14,8 @@ export type Loss = (typeof losses)[number]
 
 export abstract class PooledProcess {
   readonly quota: Quota
-  /** Set if it runs with the credentials of an account, whose own connection is in the pool too. */
-  readonly parent: PooledProcess | undefined
+  /** The key of its account's own process, if it is a further process of that account. */
+  readonly account: string | undefined
   readonly stopped = Promise.withResolvers<void>()
   readonly key: string
   phase: 'open' | 'leaving' | 'stopping' = 'open'
@@ -27,16 +27,14 @@ export abstract class PooledProcess {
   /** It has grown far beyond its part of the memory budget. */
   isOutsized = false
   readonly #pool: Pool
-  readonly #children = new Set<PooledProcess>()
   #timer: Timer | null = null
 
-  constructor(key: string, { pool, quota, parent }: { pool: Pool; quota: Quota; parent?: PooledProcess | undefined }) {
+  constructor(key: string, { pool, quota, account }: { pool: Pool; quota: Quota; account?: string | undefined }) {
     this.key = key
     this.quota = quota
-    this.parent = parent
+    this.account = account
     this.usedAt = pool.clock.monotonic()
     this.#pool = pool
-    if (parent !== undefined) parent.#children.add(this)
   }
 
   /** Whether it is open or opening. */
@@ -49,14 +47,6 @@ export abstract class PooledProcess {
   protected abstract onRemoved(): void
   /** Resolves when no process or socket is left. */
   protected abstract close(): Promise<void>
-
-  /**
-   * Whether it counts against `isolatedMax`. An account's first process takes the place of the account's own
-   * connection.
-   */
-  get counts(): boolean {
-    return this.phase === 'open' && ![...this.#children].some(({ isActive }) => isActive)
-  }
 
   /** How long it has had no call. Null while it has one. */
   get idleMs(): number | null {
@@ -81,7 +71,6 @@ export abstract class PooledProcess {
     if (this.phase === 'open') {
       this.phase = 'leaving'
       this.#timer?.cancel()
-      if (this.parent !== undefined) this.parent.#children.delete(this)
       this.onRemoved()
     }
     if (now || this.callers === 0) this.#stop()

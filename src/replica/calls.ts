@@ -104,8 +104,7 @@ export class ReplicaCalls {
     if (call.origin === null) return current
     const holder = this.#replica.holderOf(call.origin.session) ?? current
     if (holder === current) return current
-    const followsUser = sharingOf(holder.spec.server).hasOneProcessPerUser || holder.traffic.users?.isLeftBehind?.(call)
-    if (!call.origin.isContinued || followsUser) {
+    if (!call.origin.isContinued || sharingOf(holder.spec.server).hasOneProcessPerUser) {
       holder.traffic.sessions.delete(call.origin.session)
       return current
     }

@@ -224,8 +224,7 @@ export class Mover {
     let state: NextProcess['state'] | null = 'ready'
     if (place.version === null) {
       const failures = this.#departure?.failures
-      const isBesideShared =
-        user.isBesideShared ?? replica.inUse.some(({ traffic }) => traffic.connections?.main?.isUsed)
+      const isBesideShared = replica.inUse.some(({ traffic }) => traffic.connections?.main?.isUsed)
       const isReady = await this.#otherNodes?.start(place.node, server, { ...user, isBesideShared }, cancelled)
       if (cancelled.aborted) return
       failures?.set(place.node, isReady ? 0 : (failures.get(place.node) ?? 0) + 1)
@@ -301,8 +300,7 @@ export class Mover {
     for (const instance of this.#owners.size === 0 ? [] : draining) {
       const owner = instance.traffic.users?.keyOf(call) ?? ''
       if (this.#owners.get(owner)?.instance !== instance || this.#isKept(owner, instance)) continue
-      // An account stands in for a client that has no process yet, but not for one whose process is on the current
-      // instance.
+      // The user's key stands in for a client that has no process yet, unless it has one on the current instance.
       if (owner !== callerKeyOf(call.context) || (current?.traffic.users?.keyOf(call) ?? owner) === owner) return owner
     }
     return undefined

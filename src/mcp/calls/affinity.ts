@@ -61,7 +61,7 @@ export function affinityOf(call: Call, route: Stickiness, ports: AffinityPorts):
   if (!keepsState && isolation === null) return null
   const session = { id: origin.session, pin: ports.sessions.pinOf(origin.session, server) }
   // A session follows its user's pin, unless moving there would lose the state of the session's own connection.
-  const staysApart = isOnConnection && !route.sharing.keepsUserState && session.pin !== principal?.pin
+  const staysApart = isOnConnection && !route.sharing.hasOneProcessPerUser && session.pin !== principal?.pin
   if (principal === null || (staysApart && isServing(server, session.pin, ports))) {
     const apartFrom = isServing(server, principal?.pin, ports) ? principal?.pin : undefined
     return {
@@ -124,23 +124,6 @@ export function updatePins(
   if (session !== null && sessions.pinOf(session.id, server) === session.pin) sessions.pin(session.id, server, node)
   if (principal !== null && principals.pinOf(principal.id, server) === principal.pin)
     principals.pin(principal.id, server, node)
-}
-
-/**
- * A personal server has a process for each account, which must run on only one node. A session may use another node
- * only if it has a connection of its own there, and only that node knows this. If the node has refused the call for
- * that reason, this pins the session to its user's node and returns true.
- */
-export function rejoinPrincipal(
-  { sessions }: AffinityPorts,
-  server: ServerName,
-  affinity: CallAffinity | null,
-  outcome: Outcome,
-): boolean {
-  if (outcome.kind !== 'rejected' || outcome.error.details?.['isApart'] !== true) return false
-  if (affinity?.session && affinity.apartFrom !== undefined)
-    sessions.pin(affinity.session.id, server, affinity.apartFrom)
-  return true
 }
 
 /** Marks a call that may rely on earlier state, so that the executing node can report if that state is lost. */

@@ -9,14 +9,7 @@ import type { Random } from '../../std/random.ts'
 import { isSubscriptionMethod } from '../protocol/events.ts'
 import { fixedReasons } from '../routing/reasons.ts'
 import type { NodeTarget, Router } from '../routing/router.ts'
-import {
-  affinityOf,
-  rejoinPrincipal,
-  subscriptionAffinity,
-  updatePins,
-  withAffinity,
-  type CallAffinity,
-} from './affinity.ts'
+import { affinityOf, subscriptionAffinity, updatePins, withAffinity, type CallAffinity } from './affinity.ts'
 import { Attempts, isFailure, type Failure } from './attempts.ts'
 import type { Call, Caller, Calls, Outcome, Peers, Resumable } from './call.ts'
 import { mayFallBack } from './fallback.ts'
@@ -187,7 +180,7 @@ class CallDriver {
       if (isForwarded) context.counters.forwarded -= 1
       endAttempt(outcome)
     }
-    return this.#afterAttempt(target, sent, outcome)
+    return this.#afterAttempt(target, outcome)
   }
 
   /** The call with the time that it has left, and with this attempt's instructions for the executing node. */
@@ -198,21 +191,16 @@ class CallDriver {
     if (!isFirst && leftMs !== Infinity) sent = { ...sent, timeoutMs: Math.max(1, Math.ceil(leftMs)) }
     if (attempts.skipsQueueOn(node)) sent = { ...sent, skipsQueue: true }
     if (attempts.skipsEvictionOn(node)) sent = { ...sent, skipsEviction: true }
-    const isFirstAttempt = this.#delivery.attempts.length === 0
-    if (isFirstAttempt && affinity?.apartFrom !== undefined) sent = { ...sent, isApart: true }
     return sent
   }
 
-  #afterAttempt({ node, replica }: NodeTarget, sent: Call, outcome: Outcome): RoundEnd {
+  #afterAttempt({ node, replica }: NodeTarget, outcome: Outcome): RoundEnd {
     const call = this.#call
     const attempts = this.#attempts
     const delivery = this.#delivery
     const { options } = this.#context
     delivery.attempts.push({ node, outcome, reason: reasonOf(attempts, delivery) })
     if (attempts.askedAt !== undefined) delivery.askedAt = attempts.askedAt
-
-    const hasMovedToUsersNode = sent.isApart && rejoinPrincipal(options, call.server, attempts.affinity, outcome)
-    if (hasMovedToUsersNode) return null
 
     const mayTryAgain = isFailure(outcome) && attempts.recordFailure(node, outcome)
     if (mayTryAgain) {

@@ -73,11 +73,6 @@ export type Call = {
   readonly skipsQueue?: true
   /** Set by dispatch: refuse a new process instead of evicting another, because another node may have capacity. */
   readonly skipsEviction?: true
-  /**
-   * Set by dispatch: the principal is served by another node, so refuse the call unless its session has a connection of
-   * its own.
-   */
-  readonly isApart?: true
   /** Set by dispatch: lost state counts as reported only once the receiving node confirms that it got the report. */
   readonly awaitsReceipt?: true
   /** Set if the client is stateless (MCP 2026-07-28). `params` do not contain the envelope. */

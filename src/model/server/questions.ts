@@ -18,11 +18,12 @@ export function asksOnOneConnection(server: Definition): boolean {
 }
 
 /**
- * Whether a client that can answer may see other tools than the cluster's catalog has, even before its first call. With
- * any other isolation than `auto`, the catalog itself has those tools.
+ * Whether a client that can answer may see other tools than the cluster's catalog has, even before its first call. If
+ * the process that supplies the catalog is told that its client can answer, the catalog itself has those tools.
  */
 export function listsForAnsweringClients(server: Definition): boolean {
-  return server.questions === true && sharingOf(server).isInferred && isExternal(server)
+  const { isInferred, hasOneProcessPerUser } = sharingOf(server)
+  return server.questions === true && isInferred && !hasOneProcessPerUser && isExternal(server)
 }
 
 /** The `details.limit` of a call that was running when a shared server's question was dismissed. It is never repeated. */

@@ -10,11 +10,13 @@
  * | `principal`                     | user                             | user                   |
  * | `session`                       | session                          | user, or run           |
  * | `auto`: an exclusive command    | server                           | server                 |
+ * | `auto`: a personal command      | user                             | user                   |
  * | `auto`: sessions or tasks       | session                          | credential             |
  * | `auto`: a modern command        | credential                       | credential             |
  * | `auto`: any other command       | session if asked, or credential  | credential             |
  * | `auto`: any other URL           | server                           | server                 |
  *
+ * The first row that fits applies. A personal server has no main process, so what would go there goes to the user's.
  * A stateless client of a legacy server counts as a session if it needs one (`eras/pooled-calls.ts`).
  * `test/cluster-simulation/servers/owners.txt` shows the result for every combination.
  *
@@ -80,7 +82,7 @@ export type Caller = {
 }
 
 export function ownerOf(sharing: Sharing, caller: Caller, featureLevel: number): OwnerKind {
-  if (sharing.keepsUserState) return 'user'
+  if (sharing.hasOneProcessPerUser) return 'user'
   if (isIsolated(sharing.isolation, caller.session)) return 'session'
 
   const { transport } = sharing
@@ -89,6 +91,7 @@ export function ownerOf(sharing: Sharing, caller: Caller, featureLevel: number):
     if (caller.isRunWithOwnSession) return 'run'
     if (caller.hasCredential || caller.isStatelessClient) return 'user'
   }
+  if (sharing.isPersonal) return sharing.isInferred ? 'credential' : 'user'
   const isSeparated = sharing.separatesCredentials && caller.hasCredential && featureLevel >= levelOf.separateUsers
   return mayLeaveState && isSeparated ? 'credential' : 'server'
 }
@@ -108,9 +111,13 @@ function computeSharing(entry: Entry, handshake: Handshake): Sharing {
   const personal = isPersonal(entry)
   const mode = isCommand && entry.placement?.exclusive ? whenExclusive(entry.isolation) : entry.isolation
   const isInferred = mode === 'auto'
-  const isolation = isInferred ? inferredIsolation(handshake, isCommand) : mode === 'shared' ? 'shared' : 'session'
-  const isBySession = isolation === 'session' && mode !== 'principal'
-  const isByUser = mode === 'principal' || personal || (isInferred && isCommand)
+  const isPersonalCommand = personal && isCommand && isInferred
+  const hasOneProcessPerUser = mode === 'principal' || isPersonalCommand || (personal && mode === 'shared')
+  // A personal command is shared alike whatever its handshake shows, because every account has another.
+  const inferred = inferredIsolation(isPersonalCommand ? 'plain' : handshake, isCommand)
+  const isolation = isInferred ? inferred : mode === 'shared' ? 'shared' : 'session'
+  const isBySession = isolation === 'session' && !hasOneProcessPerUser
+  const isByUser = hasOneProcessPerUser || personal || (isInferred && isCommand)
   const by = isBySession ? 'session' : isByUser ? 'user' : 'server'
   return {
     by,
@@ -122,7 +129,7 @@ function computeSharing(entry: Entry, handshake: Handshake): Sharing {
     hasOneConnection: mode === 'shared',
     keepsUserState: mode === 'principal',
     keepsSessionState: mode === 'session',
-    hasOneProcessPerUser: mode === 'principal' || (personal && mode === 'shared'),
+    hasOneProcessPerUser,
     hasFilesPerUser: mode === 'principal' || personal,
     separatesCredentials: isInferred && by !== 'server' && !personal && isExternal(entry),
   }

@@ -118,7 +118,7 @@ export class OwnListings implements OwnListingsPort {
     const isOfCredential = !!context.principal && sharing?.separatesCredentials === true
     if (!isOfCredential && !isolations.some((each) => isIsolated(each, { asks }))) return undefined
     const client = context[clientKey]
-    if (typeof client === 'string' && !sharing?.keepsUserState) return sessions.pinOf(client, server)
+    if (typeof client === 'string' && !sharing?.hasOneProcessPerUser) return sessions.pinOf(client, server)
     if (client === undefined && sharing?.isInferred && !isOfCredential) return undefined
     return principals.pinOf(callerKeys.affinity(context) ?? '', server)
   }

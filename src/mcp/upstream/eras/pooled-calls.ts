@@ -89,7 +89,8 @@ export class PooledCalls {
     try {
       if (call.stream !== undefined) return await this.#subscribe(profile, call, call.stream)
       const getsSessionMessages = asks || client.logLevel !== undefined || this.#options.outlivesRequest(call)
-      if (sharing().isInferred && getsSessionMessages && isIsolated(sharing().isolation, { asks }))
+      const { isInferred, hasOneProcessPerUser, isolation } = sharing()
+      if (isInferred && !hasOneProcessPerUser && getsSessionMessages && isIsolated(isolation, { asks }))
         return await this.#callLeased(call, leases, listener, cancelled)
       return await perform(inSession(call, leases.sessions[0]), listener, cancelled)
     } finally {

@@ -46,7 +46,7 @@ export type Connections = {
   /** Why the server's lists are incomplete or out of date, masked. */
   readonly listProblems: readonly string[]
   /** Unset if every caller has a connection of its own. */
-  readonly main?: { readonly isUsed: boolean; keep(): void }
+  readonly main?: { readonly isUsed: boolean; keep(): void } | undefined
   /** Unset if no process or connection can start without a call. */
   readonly users?: Users | undefined
 }
@@ -59,8 +59,6 @@ export type Users = {
   keys(): readonly string[]
   /** The key of the process that the call would use, if it uses one of these. */
   keyOf(call: Call): string
-  /** Whether the call would use an account's shared process that the account's other clients have left. */
-  isLeftBehind?(call: Call): boolean
   /** Those with a process and a recent call or a subscription, the most recent first. */
   active(): readonly ActiveUser[]
   /**
@@ -88,7 +86,7 @@ export type ActiveUser = {
   readonly isAtWork?: boolean
   /** Set unless the process is a principal's or an account's. */
   readonly owner?: Omit<Owner, 'key' | 'home'> | undefined
-  /** Other callers use the shared process beside it, or its account's, and will follow to another node. */
+  /** Other callers use the shared process beside it, and will follow to another node. */
   readonly isBesideShared?: boolean
 }
 

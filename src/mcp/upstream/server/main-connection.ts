@@ -8,64 +8,43 @@
  * other process runs. If the last client's process failed to start, the main one starts at once, to show whether the
  * server or that client is at fault.
  */
-import type { Offer } from '../../../model/server/offer.ts'
-import { OperatingError } from '../../../model/operating-error.ts'
 import { asksOnOneConnection } from '../../../model/server/questions.ts'
 import { reasonForCallers } from '../../../model/server/replica.ts'
-import { sharingOf, type Sharing } from '../../../model/server/sharing.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { jsonScalarAt } from '../../../std/json/json-text.ts'
-import { sameValue } from '../../../std/same-value.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
-import { loopIn, relayedTrail, type Trail } from '../../protocol/cluster-trail.ts'
 import { emptyResult } from '../../protocol/results.ts'
 import { dependsOnState } from '../connection/lost-state.ts'
 import type { McpConnection } from '../connection/mcp-connection.ts'
 import { notSent } from '../connection/unanswered.ts'
-import { handshakeOf } from '../connection/handshake.ts'
-import { ListingTracker } from '../listings/listing-tracker.ts'
-import { allLists, type ListKind } from '../listings/listings.ts'
+import { allLists } from '../listings/listings.ts'
 import { ConnectionLoop, type Loss, type Sending } from './connection-loop.ts'
-import type { ConnectionStatus } from './connections.ts'
-import type { PendingCall } from './health-monitor.ts'
 import { HealthProbe } from './health-probe.ts'
 import { mainIdentity } from './owners.ts'
 import { isPassive, passiveAnswer } from './passive-calls.ts'
-import type { HostOptions } from './server-upstreams.ts'
 import { SharedQuestions } from './shared-questions.ts'
 import { SharedSessions } from './shared-sessions.ts'
+import { ListingSource, type SourceOptions } from './listing-source.ts'
 
-export type MainOptions = HostOptions & {
-  /** Calls that reach the same server over other connections. */
-  readonly otherCalls: ReadonlySet<PendingCall>
+export type MainOptions = SourceOptions & {
   /** Whether a client's own connection has a process or a socket. */
   readonly hasSiblings: () => boolean
-  /** Whether the server's `allow` and `deny` patterns let an entry pass. */
-  readonly isListed: (kind: ListKind, name: string) => boolean
-  /** `offer` is not filtered yet. */
-  onStatus(status: ConnectionStatus): void
 }
 
-export class MainConnection {
+export class MainConnection extends ListingSource {
   readonly sessions: SharedSessions
   readonly loop: ConnectionLoop
-  status: ConnectionStatus
-  /** As the latest handshake has shown it. */
-  sharing: Sharing
   /** Whether the process has had a call that may have left state. */
   isUsed = false
   readonly #options: MainOptions
-  readonly #stopped = new AbortController()
-  #tracker: ListingTracker | null = null
   #isOnStandby = false
   #returning: Timer | null = null
   /** The attempt that `verify` has begun. Other processes wait for its result. */
   #verifying: Promise<void> | null = null
 
   constructor(options: MainOptions) {
+    super(options)
     this.#options = options
-    this.sharing = sharingOf(options.server)
-    this.status = this.#closedStatus(null)
     const asks = asksOnOneConnection(options.latest())
     this.sessions = new SharedSessions(
       {
@@ -80,12 +59,12 @@ export class MainConnection {
       title: 'shared connection',
       identity: mainIdentity(options.latest(), options.version),
       audience: this.sessions,
-      health: { otherCalls: options.otherCalls, changed: (reason) => this.#report({ reason }) },
+      health: { otherCalls: options.otherCalls, changed: (reason) => this.report({ reason }) },
       awaitedExits: () => [],
       restart: () => (this.#isDispensable ? 'never' : options.reconnects === true ? 'always' : 'renewable'),
       prepare: (connection) => this.#prepare(connection),
       putOff: (reason, wait) => {
-        if (this.status.status === 'starting') this.#report({ reason, wait })
+        if (this.status.status === 'starting') this.report({ reason, wait })
       },
       lost: (loss) => this.#lost(loss),
     })
@@ -101,7 +80,7 @@ export class MainConnection {
   }
 
   get listProblems(): readonly string[] {
-    const problems = [...(this.#tracker?.listProblems ?? []), this.sessions.problem]
+    const problems = [...(this.tracker?.listProblems ?? []), this.sessions.problem]
     return problems.filter((problem) => problem !== null).map(this.#options.mask)
   }
 
@@ -109,20 +88,18 @@ export class MainConnection {
     if (this.status.status !== 'ready') void this.loop.open()
   }
 
-  /** Closes until the next `open`, and reports nothing. */
   close(): void {
     this.#disconnect()
     this.#isOnStandby = false
-    this.status = this.#closedStatus(this.status.offer)
+    this.status = this.closedStatus(this.status.offer)
   }
 
   async stop(): Promise<void> {
-    this.#stopped.abort()
+    this.stopped.abort()
     this.#disconnect()
     await this.loop.stop()
   }
 
-  /** Ends the process if nobody relies on it. Returns the exits that another process should wait for. */
   standBy(): readonly Promise<void>[] {
     if (this.#verifying !== null)
       return [
@@ -130,16 +107,14 @@ export class MainConnection {
           await Promise.all(this.standBy())
         }),
       ]
-    const { status, reason } = this.status
-    const isNeeded = this.#isWatched || this.isUsed || this.loop.callers > 0 || this.sessions.hasSubscribers
-    if (status === 'ready' && reason === '' && !isNeeded) {
+    const isNeeded = this.isUsed || this.loop.callers > 0 || this.sessions.hasSubscribers
+    if (this.mayStandBy && !isNeeded) {
       this.#disconnect()
       this.#isOnStandby = true
     }
     return this.loop.exits
   }
 
-  /** Fetches the entries that earlier filters have dropped. A process on standby returns for that. */
   relist(): void {
     this.markStale(allLists)
     if (!this.#isOnStandby) return
@@ -151,7 +126,7 @@ export class MainConnection {
 
   /** Another connection has ended. The delay saves a start when one client follows another. */
   returnLater(): void {
-    if (!this.#isOnStandby || this.#stopped.signal.aborted) return
+    if (!this.#isOnStandby || this.stopped.signal.aborted) return
     const { clock, limits } = this.#options
     this.#returning?.cancel()
     this.#returning = clock.after(limits.mainReturnMs, () => {
@@ -160,7 +135,6 @@ export class MainConnection {
     })
   }
 
-  /** Ends the standby after `exits`, to test the server. Called if a client's process did not start and none runs. */
   verify(exits: readonly Promise<void>[]): void {
     if (!this.#isOnStandby || this.#verifying !== null) return
     this.#verifying = Promise.all(exits).then(async () => {
@@ -185,22 +159,13 @@ export class MainConnection {
       ...this.#options,
       connection,
       policy,
-      stopped: this.#stopped.signal,
+      stopped: this.stopped.signal,
     }).check()
     return failure && !this.#isOnStandby ? `health check failed: ${failure.reason}` : null
   }
 
-  markStale(kinds: readonly ListKind[]): void {
-    this.#tracker?.markStale(kinds)
-  }
-
-  /** Resolves once the listings reflect every change announced so far. */
-  settled(): Promise<void> {
-    return this.#tracker?.settled() ?? Promise.resolve()
-  }
-
   async refreshList({ params }: Call): Promise<Outcome> {
-    await this.#tracker?.refresh(jsonScalarAt(params, 'list') === 'prompts' ? 'prompts' : 'tools')
+    await this.tracker?.refresh(jsonScalarAt(params, 'list') === 'prompts' ? 'prompts' : 'tools')
     // A redeployed server has forgotten the session, and its lists arrive with the new one.
     if (this.loop.isActive) await this.loop.open()
     return emptyResult
@@ -218,44 +183,13 @@ export class MainConnection {
   }
 
   async #prepare(connection: McpConnection): Promise<() => void> {
-    const { server, log, clock, limits, isListed } = this.#options
-    this.#tracker = new ListingTracker({
-      server: server.name,
-      log,
-      clock,
-      limits,
-      isRemote: server.link.kind === 'http' && !server.api,
-      isListed,
-      sharedTools: this.#options.links.sharedTools,
-      ask: (method, params) => connection.ask(method, params),
-      checkTrail: (trail) => this.#checkTrail(connection, trail),
-      changed: (offer) => this.#report({ offer }),
-    })
     void connection.listen()
-    const offer = await this.#tracker.start(connection.initialize)
+    const reportReady = await this.track(connection)
     return () => {
       this.#isOnStandby = false
-      this.sharing = sharingOf(server, handshakeOf(connection))
       void this.sessions.attach(connection)
-      this.#report({
-        status: 'ready',
-        reason: '',
-        cause: null,
-        wait: null,
-        offer,
-        isolation: this.sharing.isolation,
-      })
+      reportReady()
     }
-  }
-
-  #checkTrail(connection: McpConnection, trail: Trail): Trail {
-    const { server } = this.#options
-    const clusterId = this.#options.clusterId?.()
-    if (!clusterId) return trail
-    const loop = loopIn(trail, clusterId, server.name, this.#options.latest().groups)
-    if (loop === null) return relayedTrail(trail, clusterId, server.name)
-    connection.fail(loop)
-    throw new OperatingError('server-failed', `server ${server.name} ${loop}`)
   }
 
   #lost({ reason, cause, wait, isRenewable }: Loss): void {
@@ -263,12 +197,7 @@ export class MainConnection {
     this.#options.log.warn('upstream-ended', { reason })
     if (this.#isDispensable) return
     this.#isOnStandby = false
-    if (!isRenewable) this.#report({ status: 'failed', reason, cause, wait })
-  }
-
-  /** Pinning must see a changed definition even if no client lists the tools. */
-  get #isWatched(): boolean {
-    return (this.#options.latest().pinning ?? 'off') !== 'off'
+    if (!isRenewable) this.report({ status: 'failed', reason, cause, wait })
   }
 
   /** While other processes serve, the failure of one that was on standby says nothing about the server. */
@@ -283,21 +212,8 @@ export class MainConnection {
   }
 
   #detach(): void {
-    this.#tracker?.end()
-    this.#tracker = null
+    this.untrack()
     this.isUsed = false
     this.sessions.detach()
-  }
-
-  #closedStatus(offer: Offer | null): ConnectionStatus {
-    const { isolation } = this.sharing
-    return { status: 'starting', reason: `server ${this.#options.server.name} is starting`, offer, isolation }
-  }
-
-  #report(change: Partial<ConnectionStatus>): void {
-    if (this.#stopped.signal.aborted) return
-    const before = this.status
-    this.status = { ...before, ...change }
-    if (change.status === 'failed' || !sameValue(before, this.status)) this.#options.onStatus(this.status)
   }
 }

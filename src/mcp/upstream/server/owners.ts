@@ -23,6 +23,7 @@ import { nodeIdentity, type Identity } from '../connection/handshake.ts'
 import type { ActiveUser } from './connections.ts'
 import type { ServerOptions } from './server-upstreams.ts'
 import type { ClientSession } from './upstream.ts'
+import type { ConnectedAccount } from './connected-account.ts'
 
 export type Owner = {
   /** For a caller or a stateless client, it begins with the key of the caller's credential. */
@@ -40,13 +41,22 @@ export type Owner = {
   readonly home?: string | undefined
 }
 
-type Facts = Pick<ServerOptions, 'server' | 'version' | 'clients' | 'featureLevel'>
+export type OwnerFacts = Pick<ServerOptions, 'server' | 'version' | 'clients' | 'featureLevel'> & {
+  /** Set for an account, which has no main process. It is the owner of the user's own process. */
+  readonly ofAccount: Owner | undefined
+}
 
 /** Null for the main connection. `client` is the record of the call's session, if that matters. */
-export function ownerOfCall(facts: Facts, sharing: Sharing, call: Call, client: ClientSession | null): Owner | null {
+export function ownerOfCall(
+  facts: OwnerFacts,
+  sharing: Sharing,
+  call: Call,
+  client: ClientSession | null,
+): Owner | null {
   const { server, version, clients } = facts
   const { origin, context } = call
   const kind = ownerKindOf(facts, sharing, call, client)
+  if (facts.ofAccount && isOfWholeUser(kind)) return facts.ofAccount
   if (kind === 'server') return null
   if (kind === 'credential') return credentialOwner(callerKeyOf(context), version)
   if (kind !== 'session') return callerOwner(server, sessionlessKeyOf(sharing, context), version)
@@ -56,16 +66,19 @@ export function ownerOfCall(facts: Facts, sharing: Sharing, call: Call, client: 
 }
 
 /** The key that the owner of a call has, if it has one, before the call has passed the era bridge. */
-export function ownerKeyOf(facts: Facts, sharing: Sharing, call: Call, isModernServer: boolean): string {
+export function ownerKeyOf(facts: OwnerFacts, sharing: Sharing, call: Call, isModernServer: boolean): string {
   const { origin, context, client } = call
   const kind = ownerKindOf(facts, sharing, call, client ?? (origin && facts.clients.find(origin.session)) ?? null)
+  if (facts.ofAccount && isOfWholeUser(kind)) return facts.ofAccount.key
   if (kind === 'credential' || sharing.keepsUserState) return callerKeyOf(context)
   if (origin !== null) return origin.session
   return client && !isModernServer ? statelessKeyOf(sharing, context, client) : sessionlessKeyOf(sharing, context)
 }
 
+const isOfWholeUser = (kind: OwnerKind): boolean => kind !== 'session' && kind !== 'run'
+
 function ownerKindOf(
-  { clients, featureLevel }: Facts,
+  { clients, featureLevel }: OwnerFacts,
   sharing: Sharing,
   { context, client, modernHeaders }: Call,
   session: Pick<ClientSession, 'capabilities'> | null,
@@ -107,6 +120,23 @@ export function callerOwner(server: FixedDefinition, key: string, version: strin
   return { key, kind: 'caller', identity: { ...node, capabilities: everyCapability }, idleMs: Infinity, home }
 }
 
+/** The user's own process at a personal server. A trial must not take the user's volume, so it gets another key. */
+export function accountOwner(
+  { server, latest, version }: Pick<ServerOptions, 'server' | 'latest' | 'version'>,
+  { account, purpose }: Pick<ConnectedAccount, 'account' | 'purpose'>,
+): Owner {
+  const { transport, hasOneConnection, hasOneProcessPerUser, isInferred, keepsUserState } = sharingOf(server)
+  const isToldEverything = keepsUserState || (hasOneProcessPerUser && !hasOneConnection)
+  const identity = isToldEverything
+    ? { ...nodeIdentity(version), capabilities: everyCapability }
+    : mainIdentity(server, version)
+  // A task may still be running until `timeoutMaxMs` after its call.
+  const idleMs = Math.max(transport === 'stdio' ? dayMs : accountConnectionMs, latest().timeoutMaxMs)
+  if (purpose === 'trial') return { key: `${account.id}+trial`, kind: 'listing', identity, idleMs }
+  const kind = isInferred && !hasOneProcessPerUser ? 'credential' : 'caller'
+  return { key: account.id, kind, identity, idleMs, home: keepsUserState ? account.id : undefined }
+}
+
 function credentialOwner(key: string, version: string): Owner {
   return { key, kind: 'credential', identity: nodeIdentity(version), idleMs: dayMs }
 }
@@ -122,7 +152,7 @@ export function listingOwner({ name, capabilities }: AnswerAbilities, version: s
  * A connection that users share is told of elicitation, but not of sampling, which most clients lack. With `questions`,
  * the process that lists a server's tools is told the same as the users' processes that run them.
  */
-export function mainIdentity(server: ConfiguredServer, version: string): Identity {
+export function mainIdentity(server: FixedDefinition, version: string): Identity {
   const node = nodeIdentity(version)
   if (asksOnOneConnection(server)) return { ...node, capabilities: patched(node.capabilities, { elicitation }) }
   return sharingOf(server).keepsUserState && server.questions === true
@@ -165,7 +195,7 @@ export function activeAmong(users: readonly KnownUser[]): ActiveUser[] {
     }))
 }
 
-export type KnownUser = Pick<ActiveUser, 'key' | 'owner' | 'isBesideShared'> & {
+export type KnownUser = Pick<ActiveUser, 'key' | 'owner'> & {
   readonly principal: Principal | null | undefined
   readonly idleMs: number | null
 }
@@ -204,4 +234,5 @@ const everyCapability = patched(appsClientCapabilities, {
 
 const atWorkMs = 10_000
 const briefMs = 600_000
+const accountConnectionMs = 1_800_000
 const dayMs = 86_400_000

@@ -1,8 +1,7 @@
 /**
  * A personal server: one that every caller reaches with credentials of its own. The node has no connection in its own
- * name, so the server is ready at once, with a placeholder for its listings. Each account gets an `AccountProcess` in
- * the `ProcessTable`. It opens with the account's first call, and closes when it is idle, when its credentials change,
- * or when the pool needs the capacity. No call ever uses another account's process.
+ * name, so the server is ready at once, with a placeholder for its listings. A call finds its account here, and
+ * then goes to the user's process like any other. No call ever uses another account's process.
  *
  * The node cannot test such a server itself, so it infers the status:
  * - The server has failed if its program is missing from the node.
@@ -11,7 +10,7 @@
  * - It has failed if `AccountFailures` blames it. Only a call can show that it works again, so the next `open` admits
  *   calls and keeps the reason.
  */
-import { callerKeys, credentialIn } from '../../../model/identity/caller.ts'
+import { credentialIn } from '../../../model/identity/caller.ts'
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import type { SessionId } from '../../../model/ids.ts'
 import type { Offer } from '../../../model/server/offer.ts'
@@ -19,7 +18,7 @@ import { sharingOf } from '../../../model/server/sharing.ts'
 import { OperatingError, operatingErrorOf } from '../../../model/operating-error.ts'
 import { isSessionOf } from '../../../model/identity/session-owner.ts'
 import { withErrorStatus } from '../../../model/requested-wait.ts'
-import type { CapacityClaim, Quota } from '../../../process/pool.ts'
+import type { Quota } from '../../../process/pool.ts'
 import { toJsonText } from '../../../std/json/json-text.ts'
 import { within } from '../../../std/within.ts'
 import { isListingPing, type Call, type CallListener, type Outcome } from '../../calls/call.ts'
@@ -29,7 +28,6 @@ import { connectTool, placeholderOffer } from '../../routing/personal-servers.ts
 import { notSent } from '../connection/unanswered.ts'
 import { ownListMethod, refreshListMethod } from '../listings/listings.ts'
 import { AccountFailures } from './account-failures.ts'
-import { AccountProcess } from './account-process.ts'
 import type { Account, Accounts, ConnectionCredentials } from './accounts.ts'
 import { timeOf } from './call-time.ts'
 import type { ConnectionOptions } from './connection-options.ts'
@@ -37,6 +35,8 @@ import type { ActiveUser, Connections, ConnectionStatus, Users } from './connect
 import { FailedStarts, whereToLook } from './failed-starts.ts'
 import { callerKeyOf, claimOf, quotaOf } from './owners.ts'
 import { ServerUpstreams, type ServerOptions } from './server-upstreams.ts'
+import { ConnectedAccount, type Purpose } from './connected-account.ts'
+import { AccountListings } from './account-listings.ts'
 import { isEventStream, openStream } from '../../calls/event-streams.ts'
 
 export type PersonalOptions = Omit<ServerOptions, keyof ConnectionOptions> & {
@@ -52,7 +52,9 @@ export class PersonalConnections implements Connections {
   readonly #instance: string
   readonly #quota: Quota
   /** Until they have stopped. */
-  readonly #processes = new Set<AccountProcess>()
+  readonly #all = new Set<ConnectedAccount>()
+  /** The latest of each account, by its id. A trial is not in it. */
+  readonly #byId = new Map<string, ConnectedAccount>()
   readonly #failedStarts: FailedStarts
   readonly #failures: AccountFailures
   /**
@@ -71,11 +73,10 @@ export class PersonalConnections implements Connections {
     this.#instance = options.random.uuid()
     this.#quota = quotaOf(options.latest)
     const keyOf: Users['keyOf'] = (call) => this.#keyOf(call)
-    const users = options.table.usersWith({ keyOf, start: (...request) => this.#start(...request) }, options.server)
+    const users = options.table.usersWith({ keyOf, start: (...request) => this.#start(...request) })
     this.users = {
       ...users,
       tryAccount: (user) => this.#tryAccount(user),
-      isLeftBehind: (call) => this.#hostOf(call)?.isLeftBehind(call) === true,
     }
     this.#failures = new AccountFailures(options)
     this.#failedStarts = new FailedStarts(options.clock, () => {
@@ -106,9 +107,8 @@ export class PersonalConnections implements Connections {
   }
 
   closeIfUnused(): boolean {
-    const { table } = this.#options
-    for (const own of table.accounts) if (own.callers === 0 && !own.upstream.holdsState) void own.remove()
-    if (table.accounts.length > 0) return false
+    for (const own of this.#open) if (own.callers === 0 && !own.upstream.holdsState) void own.remove()
+    if (this.#open.length > 0) return false
     this.#reason = null
     return true
   }
@@ -118,7 +118,7 @@ export class PersonalConnections implements Connections {
     this.#reason = null
     this.#forgetFailures()
     this.#unsubscribe?.()
-    await Promise.all([...this.#processes].map((own) => own.remove({ now: true })))
+    await Promise.all([...this.#all].map((own) => own.remove({ now: true })))
   }
 
   answerClosed({ method }: Call): Promise<Outcome> | null {
@@ -126,13 +126,11 @@ export class PersonalConnections implements Connections {
   }
 
   async call(call: Call, listener: CallListener, cancelled: AbortSignal): Promise<Outcome> {
-    const { accounts, server, table } = this.#options
+    const { accounts, server } = this.#options
     // The refresh of a list names no principal, and each connection follows its own.
     if (call.method === refreshListMethod) return emptyResult
     if (call.method === ownListMethod)
-      return (
-        table.accountOf(callerKeys.account(call.context) ?? '')?.upstream.call(call, listener, cancelled) ?? emptyResult
-      )
+      return this.#find(callerKeyOf(call.context))?.upstream.call(call, listener, cancelled) ?? emptyResult
     // This ping may come right after a change of credentials. Catch up first, or the old connection would publish the
     // old account's listings.
     if (isListingPing(call)) await this.#catchUpFor(call)
@@ -140,9 +138,10 @@ export class PersonalConnections implements Connections {
     let account = accounts.find(server, call)
     if (account instanceof OperatingError) account = await accounts.catchUp().then(() => accounts.find(server, call))
     if (!(account instanceof OperatingError) && account.admit) account = (await account.admit(call)) ?? account
-    const own = account instanceof OperatingError ? account : this.#use(account, claimOf(call))
+    const own = account instanceof OperatingError ? account : this.#use(account, { claim: claimOf(call) })
     if (own instanceof OperatingError) return { kind: 'rejected', error: own }
-    own.note(call)
+    own.caller = { context: call.context, forwardedHeaders: call.forwardedHeaders }
+    own.wasCalled = true
     const outcome = await (isEventStream(call)
       ? openStream(own, listener, (watching) => this.#callOn(own, call, watching, cancelled))
       : own.during(() => this.#callOn(own, call, listener, cancelled)))
@@ -154,69 +153,75 @@ export class PersonalConnections implements Connections {
   }
 
   adopt(session: SessionId): void {
-    for (const { account, upstream } of this.#options.table.accounts)
-      if (isOwnSession(account, session)) upstream.adopt(session)
+    for (const { account, upstream } of this.#open) if (isOwnSession(account, session)) upstream.adopt(session)
   }
 
-  /** The account counts as busy meanwhile, or an update could end its connection just before the call needs it. */
+  /** The user's process counts as busy meanwhile, or an update could end it just before the call needs it. */
   #catchUpFor(call: Call): Promise<unknown> {
     const { accounts, table } = this.#options
-    const own = table.accountOf(callerKeyOf(call.context))
-    return own === undefined ? accounts.catchUp() : own.during(() => accounts.catchUp())
+    const host = this.#find(callerKeyOf(call.context))?.upstream
+    const process = host instanceof ServerUpstreams ? table.find(callerKeyOf(call.context), host) : undefined
+    return process === undefined ? accounts.catchUp() : process.during(() => accounts.catchUp())
+  }
+
+  #find(id: string): ConnectedAccount | undefined {
+    const own = this.#byId.get(id)
+    return own?.phase === 'open' ? own : undefined
+  }
+
+  /** The accounts that take calls. */
+  get #open(): ConnectedAccount[] {
+    return [...this.#byId.values()].filter(({ phase }) => phase === 'open')
   }
 
   #keyOf(call: Call): string {
-    const host = this.#hostOf(call)
-    return host?.hasProcessFor(call) ? host.users.keyOf(call) : callerKeyOf(call.context)
+    const key = callerKeyOf(call.context)
+    const upstream = this.#find(key)?.upstream
+    return upstream instanceof ServerUpstreams ? upstream.users.keyOf(call) : key
   }
 
-  #hostOf(call: Call): ServerUpstreams | undefined {
-    const upstream = this.#options.table.accountOf(callerKeyOf(call.context))?.upstream
-    return upstream instanceof ServerUpstreams ? upstream : undefined
-  }
-
-  /** Connects the user's account if there is free capacity, and then starts the user's own process if there is one. */
+  /** Connects the user's account if there is free capacity, and starts a further process if `user` names one. */
   async #start(user: ActiveUser, cancelled: AbortSignal): Promise<OperatingError | null> {
-    const own = await this.#connectInAdvance(user, 'free', cancelled)
+    const own = await this.#connectInAdvance(user, 'advance', cancelled)
     if (own instanceof OperatingError) return own
-    const hasOwn = user.owner !== undefined || sharingOf(this.#options.server).keepsUserState
-    return hasOwn && own.upstream instanceof ServerUpstreams ? own.upstream.users.start(user, cancelled) : null
+    if (!(own.upstream instanceof ServerUpstreams)) return null
+    const { listings, users } = own.upstream
+    const isFurther = user.key !== own.account.id && !listings.sharing.hasOneProcessPerUser
+    return isFurther || !(listings instanceof AccountListings) ? users.start(user, cancelled) : listings.keep()
   }
 
-  /** The user's own process is left out, because it would take the user's volume from the node that serves them. */
   async #tryAccount(user: ActiveUser): Promise<OperatingError | null> {
     const own = await this.#connectInAdvance(user, 'trial', new AbortController().signal)
     if (own instanceof OperatingError) return own
-    if (!own.wasCalled) void own.remove()
+    if (own.purpose === 'trial') void own.remove()
     return null
   }
 
   async #connectInAdvance(
     user: ActiveUser,
-    claim: CapacityClaim,
+    purpose: 'advance' | 'trial',
     cancelled: AbortSignal,
-  ): Promise<AccountProcess | OperatingError> {
+  ): Promise<ConnectedAccount | OperatingError> {
     const { pool, accounts, server } = this.#options
     const own = await pool.advanceStarts.run(async () => {
       const account = accounts.find(server, user)
       if (account instanceof OperatingError) return account
       // An exchanged token comes only with a call.
       if (cancelled.aborted || account.admit) return notSent(server.name, 'starts only with a call').error
-      const used = this.#use(account, claim)
+      const used = this.#use(account, purpose)
       if (used instanceof OperatingError) return used
-      if (user.isBesideShared && used.upstream instanceof ServerUpstreams) used.upstream.main.keep()
       if (!used.wasCalled) used.caller = { context: user.context }
       return used.during(() => used.opened.promise).then(() => used)
     })
     if (own instanceof OperatingError) return own
     if (own.offer === null) {
-      const code = own.failure === null || own.failure.cause === 'conflict' ? 'server-unavailable' : 'server-failed'
+      const code = own.hasFailedToStart && own.failure?.cause !== 'conflict' ? 'server-failed' : 'server-unavailable'
       return new OperatingError(code, `server ${server.name} did not start for the account`)
     }
     return own
   }
 
-  async #callOn(own: AccountProcess, call: Call, listener: CallListener, cancelled: AbortSignal): Promise<Outcome> {
+  async #callOn(own: ConnectedAccount, call: Call, listener: CallListener, cancelled: AbortSignal): Promise<Outcome> {
     const { server, latest, clock, accounts } = this.#options
     let sent = call
     if (own.offer === null) {
@@ -226,71 +231,79 @@ export class PersonalConnections implements Connections {
       if (cancelled.aborted) return { kind: 'cancelled' }
       if (call.timeoutMs !== null) sent = { ...call, timeoutMs: Math.max(1, Math.floor(endsAt - clock.monotonic())) }
     }
-    if (own.offer === null) {
-      const reason = own.failure?.reason ?? `server ${server.name} did not start in time`
-      const message = `cannot connect as ${own.account.principal?.id ?? 'this caller'}: ${reason}`
-      const wait = own.failure?.wait && withErrorStatus(own.failure.wait)
-      const details = {
-        isOfAccount: true,
-        ...(server.link.kind === 'stdio' && { didNotStart: true }),
-        ...wait?.details,
-      }
-      return {
-        kind: 'rejected',
-        error: new OperatingError('server-unavailable', message, { retry: 'elsewhere', ...wait, details }),
-      }
-    }
+    if (own.offer === null) return this.#cannotConnect(own)
     const isConnect = toolNameOf(call) === connectTool && !own.offer.tools.includes(JSON.stringify(connectTool))
-    if (!isConnect && !isListingPing(call)) return own.upstream.call(sent, listener, cancelled)
+    if (!isConnect && !isListingPing(call)) {
+      const outcome = await own.upstream.call(sent, listener, cancelled)
+      const hasNotRestarted = outcome.kind === 'not-sent' && own.failure !== null && own.hasFailedToStart
+      return hasNotRestarted ? this.#cannotConnect(own) : outcome
+    }
     await this.#publish(own)
     const text = `The account is connected to ${server.name}. List the tools again to see its tools.`
     if (isConnect) return { kind: 'result', result: toJsonText({ content: [{ type: 'text', text }] }) }
     return { kind: 'result', result: toJsonText(accounts.publish ? { instance: this.#instance } : own.offer) }
   }
 
-  #use(account: Account, claim: CapacityClaim): AccountProcess | OperatingError {
-    const { table, pool, server } = this.#options
-    const known = table.accountOf(account.id)
+  #cannotConnect({ account, failure }: ConnectedAccount): Outcome {
+    const { server } = this.#options
+    const reason = failure?.reason ?? `server ${server.name} did not start in time`
+    const message = `cannot connect as ${account.principal?.id ?? 'this caller'}: ${reason}`
+    const wait = failure?.wait && withErrorStatus(failure.wait)
+    const details = { isOfAccount: true, ...(server.link.kind === 'stdio' && { didNotStart: true }), ...wait?.details }
+    return {
+      kind: 'rejected',
+      error: new OperatingError('server-unavailable', message, { retry: 'elsewhere', ...wait, details }),
+    }
+  }
+
+  #use(account: Account, purpose: Purpose): ConnectedAccount | OperatingError {
+    const known = this.#find(account.id)
     // A new connection need not wait for the backoff of a failed one.
-    if (known && (known.account.version !== account.version || known.upstream.status.status === 'failed'))
-      void known.remove()
-    if (this.#isStopped) return notSent(server.name, 'is being stopped').error
+    if (known?.account.version === account.version && known.failure === null) return known
+    void known?.remove()
+    if (this.#isStopped) return notSent(this.#options.server.name, 'is being stopped').error
     try {
-      const own = pool.use(table.accountOf(account.id), { quota: this.#quota, claim }, () => this.#connect(account))
-      if (own !== known && !(own instanceof OperatingError)) own.open()
-      return own
+      const own = this.#connect(account, purpose)
+      own.upstream.open()
+      if (own.processes.size > 0 || own.refusal === null) return own
+      void own.remove()
+      return own.refusal
     } catch (error) {
       return operatingErrorOf(error)
     }
   }
 
-  #connect(account: Account): AccountProcess {
-    const { connect, clients, table, log } = this.#options
-    const own: AccountProcess = new AccountProcess(account, this.#quota, {
-      ...this.#options,
-      ...connect(account.open()),
-      log: log.child({ principal: account.principal?.id }),
-      clients: clients.restrictedTo((session) => isOwnSession(account, session)),
-      reconnects: true,
-      // One account's failure says nothing about the replica.
-      onEndpoint: () => undefined,
-      onStatus: (status) => this.#onStatus(own, status),
+  #connect(account: Account, purpose: Purpose): ConnectedAccount {
+    const { connect, clients, log } = this.#options
+    const own: ConnectedAccount = new ConnectedAccount(
+      { account, purpose, quota: this.#quota },
+      {
+        ...this.#options,
+        ...connect(account.open()),
+        log: log.child({ principal: account.principal?.id }),
+        clients: clients.restrictedTo((session) => purpose !== 'trial' && isOwnSession(account, session)),
+        // One account's failure says nothing about the replica.
+        onEndpoint: () => undefined,
+        onStatus: (status) => this.#onStatus(own, status),
+      },
+    )
+    this.#all.add(own)
+    if (purpose !== 'trial') this.#byId.set(account.id, own)
+    void own.stopped.promise.then(() => {
+      this.#all.delete(own)
+      if (this.#byId.get(account.id) === own) this.#byId.delete(account.id)
     })
-    this.#processes.add(table.add(own))
-    void own.stopped.promise.then(() => this.#processes.delete(own))
     return own
   }
 
-  #onStatus(own: AccountProcess, reported: ConnectionStatus): void {
+  #onStatus(own: ConnectedAccount, reported: ConnectionStatus): void {
     const { status, reason, offer } = reported
     if (status === 'starting') return
     if (status === 'ready' && offer !== null && offer !== own.offer) {
       own.offer = offer
       void this.#publish(own)
-    } else if (own.offer === null) {
-      own.failure = reported
-      void own.remove()
-    }
+    } else if (own.offer === null) void own.remove()
+    own.failure = status === 'failed' ? reported : null
     if (status === 'ready') this.#noteStart()
     // A start in advance may have failed because of the account's old process.
     else if (own.wasCalled) this.#noteFailure(own, reason)
@@ -306,8 +319,8 @@ export class PersonalConnections implements Connections {
   }
 
   /** A process that has exited counts once its restart has failed too, which the next call finds out. */
-  #noteFailure({ account, caller: user, offer }: AccountProcess, reason: string): void {
-    if (offer !== null) return
+  #noteFailure({ account, caller: user, offer, callers, hasFailedToStart }: ConnectedAccount, reason: string): void {
+    if (!hasFailedToStart || (offer !== null && callers === 0)) return
     this.#failedStarts.add(account.principal?.id ?? '')
     this.#failures.add({ account, user, reason, at: this.#options.clock.monotonic() })
     const verdict = this.#isAnyConnected || this.#missingProgram() !== null ? null : this.#failures.verdict()
@@ -339,7 +352,7 @@ export class PersonalConnections implements Connections {
   }
 
   get #isAnyConnected(): boolean {
-    return this.#options.table.accounts.some(({ upstream }) => upstream.status.status === 'ready')
+    return this.#open.some(({ isConnected }) => isConnected)
   }
 
   #missingProgram(): string | null {
@@ -361,7 +374,7 @@ export class PersonalConnections implements Connections {
 
   #onAccountsChanged(changed?: ReadonlySet<string>): void {
     const { accounts, server } = this.#options
-    for (const own of this.#options.table.accounts) {
+    for (const own of this.#open) {
       if (changed?.has(credentialIn(own.account.id)) === false) continue
       const account = accounts.find(server, own.caller)
       if (account instanceof OperatingError || account.version !== own.account.version) void own.remove()
@@ -370,7 +383,7 @@ export class PersonalConnections implements Connections {
     if (this.#evidence === 'blamed' && this.#failures.verdict() === null) this.open()
   }
 
-  async #publish(own: AccountProcess): Promise<void> {
+  async #publish(own: ConnectedAccount): Promise<void> {
     const { accounts, server } = this.#options
     const { account, offer } = own
     if (offer !== null && own.phase === 'open')

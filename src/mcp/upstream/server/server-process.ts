@@ -5,19 +5,21 @@
 import type { SessionId } from '../../../model/ids.ts'
 import type { Principal } from '../../../model/identity/principal.ts'
 import { isRootsMode } from '../../../model/server/roots.ts'
-import { sharingOf } from '../../../model/server/sharing.ts'
+import { asksOnOneConnection } from '../../../model/server/questions.ts'
 import { PooledProcess, type Loss } from '../../../process/pooled-process.ts'
 import { jsonMember } from '../../../std/json/json-text.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
 import { notificationText } from '../../protocol/json-rpc.ts'
 import { dependsOnState, sessionBinding, type LostStateTracker } from '../connection/lost-state.ts'
 import { listAskedBy, listingsTooLarge, type ListKind } from '../listings/listings.ts'
-import { ConnectionLoop, type Sending } from './connection-loop.ts'
+import { ConnectionLoop, type Loss as LoopLoss, type Sending } from './connection-loop.ts'
 import { LikelyClient } from './likely-client.ts'
 import { activeMs, callerKeyOf, type KnownUser, type Owner } from './owners.ts'
 import type { ServerUpstreams } from './server-upstreams.ts'
 import { SharedSessions } from './shared-sessions.ts'
 import { SingleSession } from './single-session.ts'
+import { AccountListings } from './account-listings.ts'
+import { SharedQuestions } from './shared-questions.ts'
 import { isEventStream, openStream } from '../../calls/event-streams.ts'
 
 export class ServerProcess extends PooledProcess {
@@ -34,29 +36,38 @@ export class ServerProcess extends PooledProcess {
   principal: Principal | null | undefined
   /** Why its last start has failed, masked. */
   startFailure: string | null = null
+  /** Set if it is the user's own process at a personal server. */
+  readonly #listings: AccountListings | null
   readonly #audience: SharedSessions | SingleSession
   readonly #binding: LostStateTracker | undefined
   #isWritten = false
+  #mayHaveState = false
 
   /** `isContinued`: the session has used the server on an earlier connection. */
   constructor(host: ServerUpstreams, owner: Owner, isContinued: boolean) {
-    const { options, main } = host
-    const { server, pool, roots, log } = options
-    super(owner.key, { pool, quota: host.quota, parent: options.account })
+    const { options, listings, main } = host
+    const { server, pool, roots, log, account } = options
+    const supplied = listings instanceof AccountListings && owner === listings.owner ? listings : null
+    super(owner.key, { pool, quota: host.quota, account: supplied ? undefined : account?.account.id })
     const session = owner.kind === 'session' ? (owner.key as SessionId) : null
     this.host = host
     this.owner = owner
+    this.principal = account?.account.principal
+    this.#listings = supplied
     const send = (call: Call, sending: Sending): Promise<Outcome> => this.loop.call(call, sending)
     const listsChanged = (kinds: readonly ListKind[]): void => {
-      main.markStale(kinds)
+      listings.markStale(kinds)
       host.answeringLists?.outdate()
       this.relist(kinds)
     }
     const ports = { ...options, send, listsChanged }
-    const isOfUser = sharingOf(server).keepsUserState || owner.kind === 'credential'
-    const likely = new LikelyClient(options.clients, { knowsCapabilities: !isOfUser })
+    const { hasOneProcessPerUser, hasOneConnection } = listings.sharing
+    const isOfUser = hasOneProcessPerUser || owner.kind === 'credential'
+    const attribution = hasOneConnection
+      ? { questions: asksOnOneConnection(server) ? new SharedQuestions(options.clients) : undefined }
+      : { likely: new LikelyClient(options.clients, { knowsCapabilities: !isOfUser }) }
     this.#audience =
-      session === null ? new SharedSessions(ports, { likely }) : new SingleSession(ports, session, isContinued)
+      session === null ? new SharedSessions(ports, attribution) : new SingleSession(ports, session, isContinued)
     this.shared = this.#audience instanceof SharedSessions ? this.#audience : null
     if (session !== null)
       this.#binding = sessionBinding({
@@ -77,24 +88,33 @@ export class ServerProcess extends PooledProcess {
         return isRootsMode(given) ? given : { ...given, list: () => given.list(this.principal) }
       },
       log: log.child({ [session === null ? 'caller' : 'session']: owner.key.slice(0, keyShown) }),
-      restart: () => (this.hasSubscribers ? 'always' : 'never'),
+      restart: () =>
+        this.hasSubscribers || (supplied && options.isEndpoint) ? 'always' : supplied ? 'renewable' : 'never',
       // A process can freeze by itself. An HTTP server is checked once, on its main connection.
       health: server.link.kind === 'stdio' ? {} : null,
-      awaitedExits: () => pool.awaitedExits(this, main.standBy()),
-      hasSiblings: () => main.isActive || host.openProcesses.some((other) => other !== this && other.isActive),
+      awaitedExits: () => pool.awaitedExits(this, supplied ? [] : listings.standBy()),
+      ...supplied?.loopOptions,
+      hasSiblings: () =>
+        main?.isActive === true || host.openProcesses.some((other) => other !== this && other.isActive),
       prepare: async (connection) => {
         // Open the GET stream before the first call, or a server-initiated request sent on it would be lost.
-        await Promise.all([connection.listen(), this.#audience.attach(connection)])
+        const [reportReady] = await Promise.all([
+          supplied?.track(connection),
+          connection.listen(),
+          this.#audience.attach(connection),
+        ])
         return () => {
+          reportReady?.()
           for (const each of this.sessions) host.lists.recheck(each)
           host.noteStart(this.key)
         }
       },
-      lost: ({ reason, wasReady, wasSpawned }) => {
+      lost: (loss) => {
+        const { reason, wasReady, wasSpawned } = loss
         if (!wasReady) this.startFailure = reason
         // A volume that could not be claimed says nothing about the server.
         if (wasSpawned && !wasReady) host.noteStart(this.key)
-        this.#onLost(wasReady)
+        this.#onLost(loss)
       },
     })
   }
@@ -111,6 +131,15 @@ export class ServerProcess extends PooledProcess {
     return this.#audience.hasSubscribers
   }
 
+  get suppliesListings(): boolean {
+    return this.#listings !== null
+  }
+
+  /** Whether it could end without anybody's noticing. */
+  get isUnused(): boolean {
+    return !this.#mayHaveState && this.callers === 0 && !this.hasSubscribers
+  }
+
   /** It was started in advance, so news that its owner is on another node is no reason to end it. */
   get awaitsOwner(): boolean {
     return !this.wasCalled && this.sessions.size === 0
@@ -125,7 +154,7 @@ export class ServerProcess extends PooledProcess {
     if (this.hasSubscribers) return 'subscriptions'
     if (!this.isActive || this.owner.kind === 'lease' || this.owner.kind === 'listing') return 'nothing'
     // A process that was started in advance is about to take over from one with state.
-    return this.#isWritten || !this.wasCalled ? 'state' : 'start'
+    return this.#isWritten || this.#isInAdvance ? 'state' : 'start'
   }
 
   /** Null unless it serves an owner. A subscription counts as a call that has just ended. */
@@ -134,11 +163,9 @@ export class ServerProcess extends PooledProcess {
     if (!this.isActive || kind === 'lease' || kind === 'listing') return null
     const { protocolVersion, capabilities, clientInfo } = identity
     const owner = { kind, idleMs, identity: { protocolVersion, capabilities, clientInfo } }
-    const { options, main } = this.host
-    const principal = this.principal ?? options.account?.account.principal
-    const user = { key, principal, idleMs: this.hasSubscribers ? this.idleMs && 0 : this.idleMs }
-    if (sharingOf(options.server).keepsUserState) return user
-    return { ...user, owner, ...(options.account && main.isUsed && { isBesideShared: true }) }
+    const { keepsUserState, keepsSessionState } = this.host.listings.sharing
+    const user = { key, principal: this.principal, idleMs: this.hasSubscribers ? this.idleMs && 0 : this.idleMs }
+    return keepsUserState || (this.suppliesListings && !keepsSessionState) ? user : { ...user, owner }
   }
 
   call(call: Call, sending: Sending): Promise<Outcome> {
@@ -158,6 +185,12 @@ export class ServerProcess extends PooledProcess {
     // A client with a cursor has already fetched the first page.
     if (call.origin === null || jsonMember(call.params, 'cursor') !== undefined) return bounded()
     return lists.during({ session: call.origin.session, cancelled: sending.cancelled }, list, bounded)
+  }
+
+  /** Ends the process, but keeps its place in the table. The next call starts it again. */
+  disconnect(): void {
+    this.#audience.detach()
+    this.loop.close()
   }
 
   /** Takes over the session's recorded subscriptions. */
@@ -200,26 +233,48 @@ export class ServerProcess extends PooledProcess {
     // Only the cluster knows when a session ends: an open stream on any node counts as use, and an outage does not
     // count as idle.
     if (this.hasSubscribers || (kind === 'session' && this.host.options.clients.find(key as SessionId))) return idleMs
-    const isInAdvance = !this.wasCalled && (kind === 'caller' || kind === 'credential')
-    return (isInAdvance ? activeMs : idleMs) - unusedMs
+    const isInAdvance = this.#isInAdvance && (kind === 'caller' || kind === 'credential')
+    const account = this.#listings && this.host.options.account
+    return (isInAdvance ? activeMs : idleMs) - (account?.unusedMs ?? unusedMs)
   }
 
   protected onRemoved(): void {
     const { options, main } = this.host
     options.table.delete(this)
-    main.returnLater()
+    main?.returnLater()
+    options.account?.processes.delete(this)
+    // The pool may be in the middle of an eviction.
+    if (options.account) queueMicrotask(() => options.account?.endIfUnneeded())
   }
 
   protected async close(): Promise<void> {
+    this.#listings?.stopping()
     await this.loop.stop()
     this.host.members.delete(this)
+  }
+
+  /** A request for an account's listings counts as a call of the process that supplies them. */
+  get #isInAdvance(): boolean {
+    return !this.wasCalled && !(this.suppliesListings && this.host.options.account?.wasCalled)
+  }
+
+  /**
+   * The key under which the cluster records it. A user who changes an account's credentials knows that a new process
+   * follows, so that counts as a loss only if the entry says that the server keeps state.
+   */
+  get #bindingKey(): string {
+    const { listings, options } = this.host
+    const { keepsUserState, keepsSessionState } = listings.sharing
+    const account = keepsUserState || keepsSessionState || !this.suppliesListings ? undefined : options.account?.account
+    return account ? `${account.id}+${account.version}` : this.key
   }
 
   #send(call: Call, { listener, cancelled }: Sending): Promise<Outcome> {
     const { host, loop } = this
     const bindingOf = (): LostStateTracker | undefined =>
-      this.owner.kind === 'caller' ? host.bindingOf(this.key, call) : this.#binding
+      this.owner.kind === 'caller' ? host.bindingOf(this.#bindingKey, call) : this.#binding
     this.wasCalled = true
+    this.#mayHaveState ||= dependsOnState(call)
     this.#isWritten ||= dependsOnState(call) && host.mayWrite(call)
     this.actFor(call.context?.principal)
     if (call.origin !== null) this.join(call.origin.session)
@@ -231,12 +286,13 @@ export class ServerProcess extends PooledProcess {
     return this.#audience.call(call, { listener, cancelled, binding })
   }
 
-  #onLost(wasReady: boolean): void {
-    const { main, members } = this.host
+  #onLost(loss: LoopLoss): void {
+    const { listings, main, members } = this.host
     this.#audience.detach()
+    if (this.#listings) return this.#listings.lost(this, loss)
     const loops = Array.from(members, ({ loop }) => loop)
-    if (!wasReady && !loops.some(({ isActive }) => isActive)) main.verify(loops.flatMap(({ exits }) => exits))
-    main.returnLater()
+    if (!loss.wasReady && !loops.some(({ isActive }) => isActive)) listings.verify(loops.flatMap(({ exits }) => exits))
+    main?.returnLater()
   }
 }
 

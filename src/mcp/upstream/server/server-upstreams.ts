@@ -1,8 +1,8 @@
 /**
- * One server as this node, one of its endpoints or one account sees it: its listings, its filters and its main
- * connection. It is the _host_ of the processes that are started for it.
+ * One server as this node, one of its endpoints or one account sees it: its listings and its filters. It is the
+ * _host_ of the processes that are started for it.
  *
- * A call passes the listing filter and the era bridge, and then goes to the process of its owner (`owners.ts`): the
+ * A call passes the listing filter and the era bridge, and then goes to the process of its owner (`sharing.ts`): the
  * main one, or one from the instance's table. Nothing here decides when the server starts, restarts or sleeps; the
  * replica does that through the `Connections` port.
  */
@@ -10,7 +10,7 @@ import type { ToolPolicy } from '../../../model/server/configured-server.ts'
 import type { NodeId, SessionId } from '../../../model/ids.ts'
 import type { Offer } from '../../../model/server/offer.ts'
 import { asksOnOneConnection, listsForAnsweringClients } from '../../../model/server/questions.ts'
-import { isIsolated, isolatesAnySession, type Sharing } from '../../../model/server/sharing.ts'
+import { isIsolated, isolatesAnySession } from '../../../model/server/sharing.ts'
 import { OperatingError, operatingErrorOf } from '../../../model/operating-error.ts'
 import { effectiveAffinity } from '../../../model/server/routing-policy.ts'
 import { hasUserVolumes } from '../../../model/server/volume.ts'
@@ -42,19 +42,22 @@ import { allLists, ownListMethod, refreshListMethod } from '../listings/listings
 import type { ToolPins } from '../listings/pin-filter.ts'
 import { SessionListings } from '../listings/session-listings.ts'
 import type { Programs } from '../programs.ts'
-import type { AccountProcess } from './account-process.ts'
 import type { LoopSettings, Sending } from './connection-loop.ts'
 import type { Connections, ConnectionStatus, Users } from './connections.ts'
 import type { EndpointState } from './endpoint-set.ts'
 import { FailedStarts, whereToLook } from './failed-starts.ts'
 import type { PendingCall } from './health-monitor.ts'
 import { MainConnection } from './main-connection.ts'
-import { callerOwner, claimOf, ownerKeyOf, ownerOfCall, quotaOf, sessionOwner } from './owners.ts'
+import { callerOwner, claimOf, ownerKeyOf, ownerOfCall, quotaOf, sessionOwner, type OwnerFacts } from './owners.ts'
 import { isPassive, passiveAnswer } from './passive-calls.ts'
 import type { ClientNotification, ProcessTable } from './process-table.ts'
 import type { ServerProcess } from './server-process.ts'
 import type { ClientSession } from './upstream.ts'
+import { AccountListings } from './account-listings.ts'
+import type { ConnectedAccount } from './connected-account.ts'
+import type { SourceOptions } from './listing-source.ts'
 import { isEventStream } from '../../calls/event-streams.ts'
+import { assert } from '../../../std/assert.ts'
 
 export type ServerOptions = Omit<LoopSettings, 'ping'> & {
   readonly node: NodeId
@@ -70,14 +73,14 @@ export type ServerOptions = Omit<LoopSettings, 'ping'> & {
   linksWith(home: string): LinkSource
   /** Set for a plain HTTP API, whose endpoints each need their own. */
   readonly apiLinks?: ApiLinks | undefined
-  /** Set if no replica restarts it, as for an endpoint or an account. The main connection then reopens by itself. */
+  /** Set if no replica restarts it, as for an endpoint. The main connection then reopens by itself. */
   readonly reconnects?: boolean
   /** It is one of several endpoints, whose `EndpointSet` decides which holds a session's subscriptions. */
   readonly isEndpoint?: boolean
   /** The session has ended, or is now served by another node or host. */
   readonly onSessionGone?: (session: SessionId) => void
-  /** Set if the main connection, too, belongs to one caller. */
-  readonly account?: AccountProcess
+  /** Set if every process runs with the credentials of this account. */
+  readonly account?: ConnectedAccount
   readonly pool: Pool
   readonly table: ProcessTable
   onStatus(status: ConnectionStatus): void
@@ -92,8 +95,9 @@ export type HostOptions = ServerOptions & LoopSettings
 export class ServerUpstreams implements Connections {
   readonly options: HostOptions & { readonly links: EraLinks }
   readonly users: Users
-  /** The connection in the node's name, or in an account's. */
-  readonly main: MainConnection
+  readonly listings: MainConnection | AccountListings
+  /** The connection in the node's name. An account has none. */
+  readonly main: MainConnection | undefined
   readonly quota: Quota
   readonly lists: SessionListings
   readonly answeringLists: AnsweringListings | null
@@ -101,10 +105,11 @@ export class ServerUpstreams implements Connections {
   readonly members = new Set<ServerProcess>()
   isStopped = false
   readonly #asks: boolean
+  readonly #owners: OwnerFacts
   readonly #bridge: EraBridge
   readonly #filters: Filters
   readonly #failedStarts: FailedStarts
-  /** Calls on other connections to an HTTP server, which can block the health checks of the main one. */
+  /** Calls on other connections to an HTTP server, which can block the health checks of the one that lists. */
   readonly #otherCalls = new Set<PendingCall>()
   /** The filtered listings. They are retained while the server is not ready. */
   #offer: Offer | null = null
@@ -124,33 +129,43 @@ export class ServerUpstreams implements Connections {
     this.options = options
     this.#asks = asksOnOneConnection(given.latest())
     this.answeringLists = listsForAnsweringClients(given.latest()) ? new AnsweringListings(this) : null
-    this.#filters = new Filters(given.latest, given.pins, () => this.main.status.status === 'ready' && this.#publish())
-    this.#failedStarts = new FailedStarts(given.clock, () => this.main.status.status === 'ready' && this.#publish())
-    this.main = new MainConnection({
+    this.#filters = new Filters(
+      given.latest,
+      given.pins,
+      () => this.listings.status.status === 'ready' && this.#publish(),
+    )
+    this.#failedStarts = new FailedStarts(given.clock, () => this.listings.status.status === 'ready' && this.#publish())
+    const source: SourceOptions = {
       ...options,
       otherCalls: this.#otherCalls,
-      hasSiblings: () => [...this.members].some(({ loop }) => loop.isActive || loop.exits.length > 0),
       isListed: (kind, name) => this.#filters.listing.isListed(kind, name),
       onStatus: (status) => this.#onStatus(status),
-    })
+    }
+    const hasSiblings = (): boolean => [...this.members].some(({ loop }) => loop.isActive || loop.exits.length > 0)
+    const listings = given.account
+      ? new AccountListings(this, given.account, source)
+      : new MainConnection({ ...source, hasSiblings })
+    this.listings = listings
+    this.main = listings instanceof MainConnection ? listings : undefined
+    this.#owners = { ...given, ofAccount: listings instanceof AccountListings ? listings.owner : undefined }
     this.quota = given.account?.quota ?? quotaOf(given.latest)
     this.lists = new SessionListings({
       ...options,
       server: server.name,
       find: (session) => table.usedBy(session, this)?.loop.connection ?? null,
-      offered: () => this.main.settled().then(() => this.#offer),
+      offered: () => this.listings.settled().then(() => this.#offer),
       allowed: (kind, list) => this.#filters.listing.listed(kind, list),
     })
     table.addHost(this)
-    const keyOf: Users['keyOf'] = (call) => ownerKeyOf(options, this.#sharing, call, links.era === 'modern')
-    this.users = table.usersWith({ keyOf, start: (...request) => table.start(this, ...request) }, server)
+    const keyOf: Users['keyOf'] = (call) => ownerKeyOf(this.#owners, listings.sharing, call, links.era === 'modern')
+    this.users = table.usersWith({ keyOf, start: (...request) => table.start(this, ...request) })
     this.#bridge = new EraBridge({
       ...options,
-      sharing: () => this.main.sharing,
+      sharing: () => this.listings.sharing,
       perform: (call, listener, cancelled) => this.#perform(call, { listener, cancelled }),
       relistTools: () => {
-        this.main.markStale(['tools'])
-        return this.main.settled()
+        this.listings.markStale(['tools'])
+        return this.listings.settled()
       },
       seek: (session) => this.#seek(session),
       sessionsEnded: (ended) => table.sessionsEnded(ended, this),
@@ -158,7 +173,7 @@ export class ServerUpstreams implements Connections {
   }
 
   get status(): ConnectionStatus {
-    const status = { ...this.main.status, offer: this.#offer }
+    const status = { ...this.listings.status, offer: this.#offer }
     const { name } = this.options.server
     if (status.status !== 'ready') return status
     if (this.#filters.pin?.isWaiting) {
@@ -170,20 +185,7 @@ export class ServerUpstreams implements Connections {
   }
 
   get listProblems(): readonly string[] {
-    return this.main.listProblems
-  }
-
-  /** Whether the call would use a process of its own. One of a session does even after that process has moved. */
-  hasProcessFor(call: Call): boolean {
-    const { clients, table } = this.options
-    const client = call.origin && clients.find(call.origin.session)
-    if (!this.main.sharing.keepsUserState && !!client && this.#isIsolated(client)) return true
-    return table.find(this.users.keyOf(call), this) !== undefined
-  }
-
-  /** See `Users`. */
-  isLeftBehind(call: Call): boolean {
-    return !this.hasProcessFor(call) && this.#accountBindingOf(call)?.isBroken(this.main.loop.process) === true
+    return this.main?.listProblems ?? []
   }
 
   /** Its processes that take calls. */
@@ -194,7 +196,7 @@ export class ServerUpstreams implements Connections {
   /** Whether a client would lose a subscription, or the state of a session that is known to have some. */
   get holdsState(): boolean {
     const processes = this.openProcesses
-    if ([this.main.sessions, this.#bridge.pooled, ...processes].some((each) => each.hasSubscribers)) return true
+    if ([this.main?.sessions, this.#bridge.pooled, ...processes].some((each) => each?.hasSubscribers)) return true
     return this.#isOfSessions && processes.some(({ isActive, owner }) => isActive && owner.kind === 'session')
   }
 
@@ -216,18 +218,18 @@ export class ServerUpstreams implements Connections {
   }
 
   checkHealth(): Promise<string | null> {
-    return this.main.checkHealth()
+    return this.main?.checkHealth() ?? Promise.resolve(null)
   }
 
   open(): void {
     this.#filters.attach()
-    this.main.open()
+    this.listings.open()
   }
 
   closeIfUnused(): boolean {
     if (this.holdsState) return false
     this.#wasReady = false
-    this.main.close()
+    this.listings.close()
     for (const process of this.members) void process.remove()
     return true
   }
@@ -250,7 +252,7 @@ export class ServerUpstreams implements Connections {
     if (call.probesProcess && this.options.ping.isSupported !== true)
       return this.#bridge.call({ ...call, method: 'tools/list' }, listener, cancelled)
     if (call.method === ownListMethod) return this.#ownList(call)
-    if (call.method === refreshListMethod && call.origin === null) return this.main.refreshList(call)
+    if (call.method === refreshListMethod && call.origin === null && this.main) return this.main.refreshList(call)
     const refusal = this.#filters.listing.refusal(call)
     if (refusal !== null) return Promise.resolve(refusal)
     return this.#filters.listing.answered(call.method, this.#bridge.call(this.#withoutRoots(call), listener, cancelled))
@@ -271,48 +273,55 @@ export class ServerUpstreams implements Connections {
     const { clients, server, processes, table, version, node } = this.options
     const client = clients.find(session)
     if (client === undefined || !this.#wasReady) return
-    if (!this.#isIsolated(client)) return this.main.adopt(session)
+    const { sharing } = this.listings
+    const { ofAccount } = this.#owners
+    const isShared = !isIsolated(sharing.isolation, { asks: clients.asks(client) })
+    if (isShared && this.main) return this.main.adopt(session)
     if (client.pins.get(server.name) !== node || !isSubscribed(client, server.name)) return
-    const key = this.main.sharing.keepsUserState ? processes?.ownerOf(server.name, sessionKeyOf(session)) : null
+    if (ofAccount && (isShared || sharing.hasOneProcessPerUser)) return table.adopt(this, ofAccount, session)
+    const key = sharing.keepsUserState ? processes?.ownerOf(server.name, sessionKeyOf(session)) : null
     if (key === undefined) return
     const owner = key === null ? sessionOwner(session, client) : callerOwner(server, key, version)
     table.adopt(this, owner, session)
   }
 
   reconfigure(): void {
-    const { status, offer } = this.main.status
+    const { status, offer } = this.listings.status
     this.#writing = null
     if (this.#filters.update(status === 'ready' ? (offer?.tools ?? null) : null)) {
-      this.main.relist()
+      this.listings.relist()
       for (const process of this.openProcesses) process.relist(allLists)
       if (status === 'ready') this.#publish()
     }
-    for (const { loop } of [this.main, ...this.members]) loop.reconfigure()
+    for (const each of [this.main, ...this.members]) each?.loop.reconfigure()
   }
 
   async #perform(call: Call, sending: Sending): Promise<Outcome> {
     const { origin } = call
-    const { clients, server, table, pool } = this.options
-    const sharing = this.#sharing
+    const { clients, server, table } = this.options
+    const { sharing } = this.listings
     const needsClient = isolatesAnySession(sharing.isolation) || sessionStateMethods.has(call.method)
     let client: ClientSession | OperatingError | null = null
     // A question must find the session of its call, which may have begun on another node a moment ago.
     if (origin !== null && (needsClient || this.#asks))
       client = clients.find(origin.session) ?? (await this.#seek(origin.session))
     if (sending.cancelled.aborted) return { kind: 'cancelled' }
-    if (client instanceof OperatingError)
-      return needsClient ? { kind: 'rejected', error: client } : this.#callMain(call, sending)
-    const owner = ownerOfCall(this.options, sharing, call, client)
-    if (owner === null) return this.#callMain(call, sending)
+    if (client instanceof OperatingError && needsClient) return { kind: 'rejected', error: client }
+    const owner = ownerOfCall(this.#owners, sharing, call, client instanceof OperatingError ? null : client)
+    if (owner === null) {
+      assert(this.main !== undefined, "an account's calls all have an owner")
+      return this.main.sessions.call(call, sending)
+    }
     // A session's record does not name its credential, so its subscriptions are restored on the main connection.
-    if (owner.kind === 'credential' && origin !== null) this.main.sessions.release(origin.session)
-    if (table.find(owner.key, this) === undefined)
-      for (const rival of pool.rivalsOf(this.quota, owner.key)) void rival.remove()
-    const process = table.use(this, owner, origin?.isContinued === true, claimOf(call))
+    if (owner.kind === 'credential' && origin !== null) this.main?.sessions.release(origin.session)
+    const { ofAccount } = this.#owners
+    // The new process may need the place of the one that has only listed the account's tools.
+    if (ofAccount && owner !== ofAccount && sharing.transport === 'stdio') void this.listings.standBy()
+    const process = table.useForCall(this, owner, origin?.isContinued === true, claimOf(call))
     if (process instanceof OperatingError)
       return { kind: process.code === 'overloaded' ? 'rejected' : 'not-sent', error: process }
     const pending = { isOver: false }
-    if (server.link.kind === 'http' && !isEventStream(call)) this.#otherCalls.add(pending)
+    if (server.link.kind === 'http' && owner !== ofAccount && !isEventStream(call)) this.#otherCalls.add(pending)
     try {
       const outcome = await process.call(call, sending)
       // A run can outlive its key, and would repeat an unsent step for ever.
@@ -324,32 +333,12 @@ export class ServerUpstreams implements Connections {
     }
   }
 
-  /** A connection with forwarded headers already belongs to one caller. */
-  get #sharing(): Sharing {
-    const { sharing } = this.main
-    return this.options.account && sharing.separatesCredentials ? { ...sharing, separatesCredentials: false } : sharing
-  }
-
-  #callMain(call: Call, sending: Sending): Promise<Outcome> {
-    const binding = this.#accountBindingOf(call)
-    if (binding && call.isApart) {
-      const message = `the account's process of server ${call.server} is on another node`
-      const error = new OperatingError('not-here', message, { retry: 'elsewhere', details: { isApart: true } })
-      return Promise.resolve({ kind: 'rejected', error })
-    }
-    return this.main.sessions.call(call, binding ? { ...sending, binding } : sending)
-  }
-
-  /** A caller who changes its credentials knows that it gets a new process. */
-  #accountBindingOf(call: Call): LostStateTracker | undefined {
-    const { account } = this.options.account ?? {}
-    return account && dependsOnState(call) ? this.bindingOf(`${account.id}+${account.version}`, call) : undefined
-  }
-
   /** The filtered list of the caller's own process, unless the main connection lists the same. */
   async #ownList(call: Call): Promise<Outcome> {
     const kind = allLists.find((each) => each === jsonScalarAt(call.params, 'list')) ?? 'tools'
-    const connection = this.options.table.find(this.users.keyOf(call), this)?.loop.connection
+    const process = this.options.table.find(this.users.keyOf(call), this)
+    const isInPlaceOfMain = process?.suppliesListings && process.owner.kind === 'credential'
+    const connection = isInPlaceOfMain ? null : process?.loop.connection
     const list = connection
       ? await this.lists.differing(connection, kind).catch(operatingErrorOf)
       : ((await this.answeringLists?.list(call, kind)) ?? null)
@@ -358,7 +347,7 @@ export class ServerUpstreams implements Connections {
   }
 
   get #isOfSessions(): boolean {
-    return this.main.sharing.by === 'session'
+    return this.listings.sharing.by === 'session'
   }
 
   /**
@@ -367,7 +356,7 @@ export class ServerUpstreams implements Connections {
    * tools are read-only and `trustsHints` is set.
    */
   readonly keepsState = ({ hasSession }: McpConnection, trustsHints = !this.options.latest().lostState): boolean => {
-    const { transport, isInferred } = this.main.sharing
+    const { transport, isInferred } = this.listings.sharing
     if (transport !== 'stdio') return !isInferred && (hasSession || transport === 'in-process')
     return !trustsHints || this.#isOfSessions || this.#writingTools.size > 0
   }
@@ -382,7 +371,7 @@ export class ServerUpstreams implements Connections {
   bindingOf(owner: string, call: Call): LostStateTracker | undefined {
     const { processes, server, latest } = this.options
     // Where calls without a session are balanced, every call may find another process.
-    if (processes === undefined || (!this.main.sharing.keepsSessionState && effectiveAffinity(latest()) === 'none'))
+    if (processes === undefined || (!this.listings.sharing.keepsSessionState && effectiveAffinity(latest()) === 'none'))
       return undefined
     const use = { server: server.name, owner, client: clientKeyOf(call) }
     const trustsHints = trustsReadOnlyHints(latest(), call)
@@ -408,7 +397,7 @@ export class ServerUpstreams implements Connections {
     const wereSeveral = this.#failedStarts.areSeveral
     if ([...this.members].some(({ loop }) => loop.connection !== null)) this.#failedStarts.clear()
     else this.#failedStarts.add(owner)
-    if (this.#failedStarts.areSeveral !== wereSeveral && this.main.status.status === 'ready') this.#publish()
+    if (this.#failedStarts.areSeveral !== wereSeveral && this.listings.status.status === 'ready') this.#publish()
   }
 
   #onStatus({ status, offer }: ConnectionStatus): void {
@@ -426,7 +415,7 @@ export class ServerUpstreams implements Connections {
   }
 
   #publish(): void {
-    const { offer } = this.main.status
+    const { offer } = this.listings.status
     this.#offer = offer && this.#filters.listing.offered(offer)
     this.#writing = null
     this.answeringLists?.outdate()
@@ -437,10 +426,6 @@ export class ServerUpstreams implements Connections {
     const { clients, server } = this.options
     const client = await clients.seek(session).catch(operatingErrorOf)
     return client ?? new OperatingError('not-found', `cannot call server ${server.name}: the client session has ended`)
-  }
-
-  #isIsolated(client: Pick<ClientSession, 'capabilities'>): boolean {
-    return isIsolated(this.main.status.isolation, { asks: this.options.clients.asks(client) })
   }
 }
 
