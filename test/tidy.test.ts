@@ -168,7 +168,7 @@ const root = path.resolve(import.meta.dirname, '..')
 const src = path.join(root, 'src')
 /** Replicated state and feature cores are pure wherever they live. */
 const pureFile =
-  /^(?:features\/.*\/(?:state\.ts$|state\/|core\/)|state\/machine\/|process\/resources\/core\/|(?:replica|process)\/(?:lifecycle|instance|model|moves)\.ts$)/
+  /^(?:features\/.*\/(?:state\.ts$|state\/|core\/)|state\/machine\/|process\/resources\/core\/|mcp\/calls\/retry-rule\.ts$|(?:replica|process)\/(?:lifecycle|instance|model|moves)\.ts$)/
 const importPattern =
   /(?:^|\n)\s*(?:import|export)\s(?:[^'"]*?\sfrom\s)?['"]([^'"]+)['"]|import\(\s*['"]([^'"]+)['"]\s*\)/g
 /**

@@ -12,6 +12,7 @@
  * state is evicted because of it. Instead, it is evicted itself once it is idle.
  */
 import { OperatingError } from '../model/operating-error.ts'
+import { detailsFor } from '../model/failure-reason.ts'
 import type { Clock, Timer } from '../std/clock.ts'
 import type { Log } from '../std/log/log.ts'
 import { mebibytes } from '../std/text/bytes.ts'
@@ -214,7 +215,7 @@ export class Pool {
     return new OperatingError('overloaded', message, {
       retry: 'after',
       retryAfterMs,
-      details: { limit: 'processes', resource },
+      details: { ...detailsFor('no-capacity'), resource },
     })
   }
 
@@ -289,7 +290,7 @@ export class Pool {
           `on this node hold ${Math.ceil(this.usedBytes / 2 ** 20)} of ${mebibytes(this.budgetBytes, Math.ceil)}; ` +
           'retry later, raise node.processMemory or add a node'
     const { retryAfterMs } = this.#options
-    const details = { limit: 'processes', setting: limit }
+    const details = { ...detailsFor('no-capacity'), setting: limit }
     return new OperatingError('overloaded', message, { retry: 'after', retryAfterMs, details })
   }
 

@@ -7,6 +7,7 @@ import { toolNameOf } from '../mcp/routing/demand.ts'
 import { timeOf } from '../mcp/upstream/server/call-time.ts'
 import type { ServerName } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
+import { detailsFor } from '../model/failure-reason.ts'
 import { reasonForCallers, refusalOf } from '../model/server/replica.ts'
 import { sharingOf } from '../model/server/sharing.ts'
 import type { Clock } from '../std/clock.ts'
@@ -118,7 +119,7 @@ export function notHere(server: ServerName): Outcome & { readonly error: Operati
 }
 
 function unavailable(message: string, isStarting = false): Outcome {
-  const advice = { retry: 'elsewhere', ...(isStarting && { details: { isStarting } }) } as const
+  const advice = { retry: 'elsewhere', ...(isStarting && { details: detailsFor('replica-starting') }) } as const
   return { kind: 'not-sent', error: new OperatingError('server-unavailable', message, advice) }
 }
 

@@ -1,6 +1,7 @@
 import { callerKeys, quotaOwnerOf } from '../../model/identity/caller.ts'
 import type { NodeId, ServerName } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
+import { detailsFor } from '../../model/failure-reason.ts'
 import { defaultRoutingPolicy, type Amounts, type RoutingPolicy } from '../../model/server/routing-policy.ts'
 import type { Clock } from '../../std/clock.ts'
 import { jsonAt, toJsonText } from '../../std/json/json-text.ts'
@@ -107,7 +108,7 @@ export class Admission {
       }
       const onAbort = (): void => settle({ kind: 'cancelled' })
       const timer = clock.after(Math.max(0, untilMs - clock.monotonic()), () =>
-        settle(this.#overloaded(call, 'queue-wait', "the call's time ran out behind its caller's earlier calls")),
+        settle(this.#overloaded(call, 'queue-timeout', "the call's time ran out behind its caller's earlier calls")),
       )
       cancelled.addEventListener('abort', onAbort)
       turn.onGranted = () => settle(null)
@@ -189,7 +190,8 @@ export class Admission {
     const { node, capacity } = this.#options
     const shortfall = demand && shortfallOf(demand, capacity)
     if (shortfall === null && units?.obstacle) return this.#overloaded(call, 'units', units.obstacle)
-    if (shortfall === null) return call.skipsQueue === true ? this.#overloaded(call, 'slots', 'no slot is free') : null
+    if (shortfall === null)
+      return call.skipsQueue === true ? this.#overloaded(call, 'no-slot', 'no slot is free') : null
     const message = `cannot call server ${call.server}: node ${node} ${shortfall}; raise node.capacity or request less`
     return { kind: 'rejected', error: new OperatingError('bad-request', message) }
   }
@@ -209,7 +211,9 @@ export class Admission {
       }
       const onAbort = (): void => leave({ kind: 'cancelled' })
       const timer = this.#options.clock.after(waitMs, () =>
-        leave(this.#overloaded(call, 'queue-wait', `the call waited ${Math.round(waitMs)} ms for a slot or resources`)),
+        leave(
+          this.#overloaded(call, 'queue-timeout', `the call waited ${Math.round(waitMs)} ms for a slot or resources`),
+        ),
       )
       const waiter: QueuedCall = {
         ...claim,
@@ -223,7 +227,7 @@ export class Admission {
       cancelled.addEventListener('abort', onAbort)
       this.#queue
         .enqueue(waiter, queueMax)
-        ?.settle(this.#overloaded(call, 'queue', `its queue is full (queueMax is ${queueMax})`))
+        ?.settle(this.#overloaded(call, 'queue-full', `its queue is full (queueMax is ${queueMax})`))
       this.#admitQueued()
     })
   }
@@ -234,10 +238,11 @@ export class Admission {
     return admitted
   }
 
-  #overloaded({ server }: Call, limit: 'slots' | 'queue' | 'queue-wait' | 'units', cause: string): Outcome {
-    if (limit !== 'slots') this.#refused += 1
+  #overloaded({ server }: Call, reason: 'no-slot' | 'queue-full' | 'queue-timeout' | 'units', cause: string): Outcome {
+    if (reason !== 'no-slot') this.#refused += 1
     const message = `server ${server} is at capacity on node ${this.#options.node}: ${cause}; retry later`
-    const error = new OperatingError('overloaded', message, { retry: 'after', retryAfterMs: 1000, details: { limit } })
+    const details = reason === 'units' ? { limit: reason } : detailsFor(reason)
+    const error = new OperatingError('overloaded', message, { retry: 'after', retryAfterMs: 1000, details })
     return { kind: 'rejected', error }
   }
 }
@@ -287,7 +292,7 @@ function shortened(call: Call, waitedMs: number): Call {
 /** Tells the caller, and the calling node's breaker, that the server did not get the whole timeout. */
 function timedOutAfterQueueing({ code, message, retry, details }: OperatingError): Outcome {
   const explained = `${message}; the call spent the rest of its timeout waiting for a slot or resources`
-  const error = new OperatingError(code, explained, { retry, details: { limit: 'queue-wait', ...details } })
+  const error = new OperatingError(code, explained, { retry, details: { ...detailsFor('queue-timeout'), ...details } })
   return { kind: 'unknown', error }
 }
 

@@ -1,6 +1,6 @@
 /**
  * A call that fails on one replica may be tried on another, but only if that is safe: it has not run, or its tool may
- * be repeated. `Attempts` remembers what one call has tried, and decides whether, where and when to try again.
+ * be repeated. `Attempts` remembers what one call has tried. `retry-rule.ts` decides whether it tries again.
  */
 import type { NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
@@ -13,7 +13,7 @@ import type { RouteRequest, ServerRoute } from '../routing/router.ts'
 import { doubledDelay } from '../../std/backoff.ts'
 import type { CallAffinity } from './affinity.ts'
 import type { Call, Outcome } from './call.ts'
-import { isCausedByCaller } from './verdict.ts'
+import { decideRetry, failedAttemptOf, nodesAskedMax } from './retry-rule.ts'
 
 export class Attempts implements RouteRequest {
   readonly route: ServerRoute
@@ -98,7 +98,7 @@ export class Attempts implements RouteRequest {
       (this.isLimited || this.hasFurther) &&
       isFree &&
       this.route.replicaCount > 1 &&
-      this.full.length < slotProbesMax &&
+      this.full.length < nodesAskedMax &&
       !this.full.includes(node)
     )
   }
@@ -107,72 +107,48 @@ export class Attempts implements RouteRequest {
   skipsEvictionOn(node: NodeId): boolean {
     const { policy, only, route, full } = this
     if (!policy.spreadsUsers || only !== null || this.failed.includes(node)) return false
-    return route.replicaCount > 1 && full.length < slotProbesMax && !full.includes(node)
+    return route.replicaCount > 1 && full.length < nodesAskedMax && !full.includes(node)
   }
 
   /** Records a failed attempt and says whether another may follow. */
   recordFailure(node: NodeId, given: Failure): boolean {
-    const limit = given.error.details?.['limit']
-    const lacksCapacity = this.policy.spreadsUsers && limit === 'processes'
-    // The call asked a full node to refuse it, so this refusal does not count as a failure.
-    const isFull = limit === 'slots' || (lacksCapacity && this.skipsEvictionOn(node))
-    if (isFull) {
+    const { affinity, policy } = this
+    const attempt = failedAttemptOf(given)
+    const requestedMs = errorStatusOf(given.error)?.retryAfterMs ?? 0
+    const decision = decideRetry(attempt, {
+      isRepeatable: this.#isRepeatable,
+      hasFixedNode: this.only !== null,
+      needsItsConnection: affinity?.isOnConnection === true,
+      wasOnPin: affinity?.pin === node,
+      pinKeepsState: affinity?.keepsState === true,
+      skippedEviction: this.skipsEvictionOn(node),
+      earlierFailures: this.failed.length,
+      maxAttempts: policy.retry.maxAttempts,
+      replicaCount: this.route.replicaCount,
+      isRequestedWaitTooLong: requestedMs > policy.retry.maxDelayMs,
+    })
+    if (decision === 'ask-another') {
       this.full.push(node)
       return true
     }
 
     this.failed.push(node)
-    const failure = lacksCapacity ? noCapacity(given, this.failed) : given
+    const failure = policy.spreadsUsers && attempt.reason === 'no-capacity' ? noCapacity(given, this.failed) : given
     this.#latest = failure
-    this.#requestedMs = errorStatusOf(failure.error)?.retryAfterMs ?? 0
+    this.#requestedMs = requestedMs
     if (this.failure === null || rankOf(failure) >= rankOf(this.failure)) this.failure = failure
-    const mayHaveRun = failure.kind === 'unknown'
-    this.returnsToPin = mayHaveRun && this.affinity?.keepsState === true
-
-    const hasAttemptsLeft = this.only === null && this.failed.length < this.#attemptsMax(failure)
-    const isRequestedWaitTooLong = this.#requestedMs > this.policy.retry.maxDelayMs
-    if (!hasAttemptsLeft || isRequestedWaitTooLong) return false
-    return mayHaveRun ? this.#mayRunTwice(failure) : this.#mayRetryRefusal(node, given.error)
-  }
-
-  /** Whether to repeat a call that may already have run. */
-  #mayRunTwice(failure: Failure): boolean {
-    const needsItsConnection = this.affinity?.isOnConnection === true
-    const hasLostState = failure.error.details?.['stateLost'] === true
-    return this.#isRepeatable && !needsItsConnection && !hasLostState && !isCausedByCaller(failure)
-  }
-
-  /** Whether to try again after this node has certainly not run the call. */
-  #mayRetryRefusal(node: NodeId, { code, details }: OperatingError): boolean {
-    const hasTimedOutInQueue = details?.['limit'] === 'queue-wait'
-    if (hasTimedOutInQueue || code === 'credential-required') return false
-
-    const { affinity } = this
-    if (affinity?.pin !== node) return true
-    // The pinned replica is alive and holds state that another replica would lack.
-    const isQueueFull = details?.['limit'] === 'queue'
-    const mustStayOnPin = code === 'server-failed' || (affinity.keepsState && isQueueFull)
-    return !mustStayOnPin
-  }
-
-  /**
-   * A personal server that fails to start for one account still counts as ready. With the usual limit, that user would
-   * always try the same few nodes, so allow an attempt for each replica, up to `slotProbesMax`.
-   */
-  #attemptsMax({ kind, error }: Failure): number {
-    const { maxAttempts } = this.policy.retry
-    const triesAll = maxAttempts > 1 && kind === 'rejected' && error.details?.['isOfAccount'] === true
-    return triesAll ? Math.max(maxAttempts, Math.min(this.route.replicaCount, slotProbesMax)) : maxAttempts
+    this.returnsToPin = attempt.mayHaveRun && affinity?.keepsState === true
+    return decision === 'retry'
   }
 
   /**
    * Call after `recordFailure`. A replica that moves, or whose replacement is slow, refuses calls a moment before the
    * cluster's state says so.
    */
-  recordGone(replica: Replica, { kind, error }: Failure, nowMs: number): void {
-    const isGone = kind !== 'unknown' && (error.code === 'not-here' || error.code === 'draining')
-    const mayWaitForStart = error.details?.['isStarting'] === true && this.#startWaitMs > 0
-    const expectsReplacement = isGone ? this.policy.isRescheduled : mayWaitForStart
+  recordGone(replica: Replica, failure: Failure, nowMs: number): void {
+    const { reason } = failedAttemptOf(failure)
+    const mayWaitForStart = reason === 'replica-starting' && this.#startWaitMs > 0
+    const expectsReplacement = reason === 'replica-gone' ? this.policy.isRescheduled : mayWaitForStart
     this.#gone = expectsReplacement && !this.hasFallback ? { replica, atMs: nowMs } : null
   }
 
@@ -261,6 +237,5 @@ function noCapacity({ error }: Failure, nodes: readonly NodeId[]): Failure {
   }
 }
 
-const slotProbesMax = 8
 const goneWaitMs = 5000
 const replicaWaitMs = 15_000

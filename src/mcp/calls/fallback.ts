@@ -7,6 +7,7 @@
  * Fallbacks of a fallback do not apply.
  */
 import type { ServerName } from '../../model/ids.ts'
+import { hasReason } from '../../model/failure-reason.ts'
 import type { RoutingPolicy } from '../../model/server/routing-policy.ts'
 import type { Clock } from '../../std/clock.ts'
 import { jsonMember, jsonScalarAt, toJsonText } from '../../std/json/json-text.ts'
@@ -49,8 +50,7 @@ export function isListed({ servers }: Catalog, { server, method, params }: Call)
 export function fallBack({ policyOf, offers, receive, clock }: FallbackOptions): Stage<Receive> {
   async function callInTurn(next: Receive, call: Call, caller: Caller, delivery: Delivery): Promise<Outcome> {
     const first = await next(call, caller, delivery)
-    if (!isFailure(first) || callersOwn.has(first.error.code) || first.error.details?.['stateLost'] === true)
-      return first
+    if (!isFailure(first) || callersOwn.has(first.error.code) || hasReason(first.error, 'state-lost')) return first
     const policy = policyOf(call.server)
     const mayRepeat = isRepeatable(toolPolicyOf(policy, delivery.tool))
     let failure: Failure = first

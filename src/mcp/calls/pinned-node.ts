@@ -6,6 +6,7 @@
 import { callerKeys } from '../../model/identity/caller.ts'
 import type { NodeId, ServerName } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
+import { hasReason } from '../../model/failure-reason.ts'
 import type { Clock } from '../../std/clock.ts'
 import { pause } from '../../std/pause.ts'
 import type { View } from '../routing/view.ts'
@@ -110,7 +111,7 @@ export function pinAwayError(server: ServerName, pin: NodeId): OperatingError {
  * would follow the pin to the same node and fail again.
  */
 export function passPinOn({ principals, view }: PinOptions, call: Call, node: NodeId, outcome: Outcome): void {
-  if (outcome.kind !== 'rejected' || outcome.error.details?.['isOfAccount'] !== true) return
+  if (outcome.kind !== 'rejected' || !hasReason(outcome.error, 'account-did-not-start')) return
   const principal = callerKeys.affinity(call.context) ?? ''
   if (principals.pinOf(principal, call.server) !== node) return
   const others = view

@@ -7,6 +7,7 @@ import { meansOutage } from '../../model/server/http-api.ts'
 import { questionLimit } from '../../model/server/questions.ts'
 import type { OperatingError } from '../../model/operating-error.ts'
 import { errorStatusOf } from '../../model/requested-wait.ts'
+import { hasReason } from '../../model/failure-reason.ts'
 import { jsonScalarAt } from '../../std/json/json-text.ts'
 import { isWork } from '../routing/demand.ts'
 import type { AttemptVerdict } from '../routing/pool.ts'
@@ -33,7 +34,7 @@ export function verdictOf(
         return 'neutral'
       const status = isApi ? errorStatusOf(outcome.error)?.status : undefined
       if (status !== undefined && !meansOutage(status)) return 'provokable'
-      return outcome.error.details?.['limit'] === 'queue-wait' || isShortenedTimeout(call, durationMs, configuredMs)
+      return hasReason(outcome.error, 'queue-timeout') || isShortenedTimeout(call, durationMs, configuredMs)
         ? 'provokable'
         : 'failure'
     }

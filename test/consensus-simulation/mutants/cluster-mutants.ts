@@ -71,6 +71,22 @@ export const clusterMutants: readonly Mutant[] = [
     within: 'test/mcp/calls/next-action.test.ts',
   },
   {
+    name: 'write-is-repeated',
+    what: 'a call that may have run is sent again, although its tool may not be repeated',
+    file: 'src/mcp/calls/retry-rule.ts',
+    search: "if (!facts.isRepeatable) return 'not-repeatable'",
+    replace: '',
+    within: 'test/mcp/calls/next-action.test.ts',
+  },
+  {
+    name: 'call-uses-another-account',
+    what: "a user's call reaches the process of another user's account",
+    file: 'src/mcp/upstream/server/personal-connections.ts',
+    search: 'const known = this.#find(account.id)',
+    replace: 'const known = this.#open[0]; if (known) return known',
+    within: 'test/cluster-simulation/servers/accounts.test.ts#isolation: shared',
+  },
+  {
     name: 'retry-skips-its-backoff',
     what: 'a call that may have run is repeated at once, outside the retry budget',
     file: 'src/mcp/calls/next-action.ts',

@@ -13,6 +13,7 @@ import type { ConfiguredServer } from '../../../model/server/configured-server.t
 import { isGuardCall } from '../../../model/identity/principal.ts'
 import { lostStatePhrase } from '../../../model/failure-phrases.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { hasReason, detailsFor } from '../../../model/failure-reason.ts'
 import type { FixedDefinition } from '../../../model/server/server-keys.ts'
 import { hasUserVolumes } from '../../../model/server/volume.ts'
 import { sharingOf } from '../../../model/server/sharing.ts'
@@ -127,7 +128,7 @@ export function receiptKeyOf(call: Call): string {
 }
 
 export function reportsLostState(outcome: Outcome): boolean {
-  if (outcome.kind === 'unknown') return outcome.error.details?.['stateLost'] === true
+  if (outcome.kind === 'unknown') return hasReason(outcome.error, 'state-lost')
   if (outcome.kind !== 'result') return false
   const outline = resultOutline(outcome)
   return outline.includes(lostStateMember) && jsonScalarAt(outline, '_meta', lostStateMember) === true
@@ -205,7 +206,7 @@ export function lostDuring({ message }: OperatingError): Outcome {
 }
 
 function withLoss(message: string, wasSent: boolean): Outcome {
-  const error = new OperatingError('outcome-unknown', message, { details: { stateLost: true, wasSent } })
+  const error = new OperatingError('outcome-unknown', message, { details: { ...detailsFor('state-lost'), wasSent } })
   return { kind: 'unknown', error }
 }
 

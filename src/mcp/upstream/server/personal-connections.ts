@@ -18,6 +18,7 @@ import { sharingOf } from '../../../model/server/sharing.ts'
 import { OperatingError, operatingErrorOf } from '../../../model/operating-error.ts'
 import { isSessionOf } from '../../../model/identity/session-owner.ts'
 import { withErrorStatus } from '../../../model/requested-wait.ts'
+import { detailsFor } from '../../../model/failure-reason.ts'
 import type { Quota } from '../../../process/pool.ts'
 import { toJsonText } from '../../../std/json/json-text.ts'
 import { within } from '../../../std/within.ts'
@@ -249,7 +250,11 @@ export class PersonalConnections implements Connections {
     const reason = failure?.reason ?? `server ${server.name} did not start in time`
     const message = `cannot connect as ${account.principal?.id ?? 'this caller'}: ${reason}`
     const wait = failure?.wait && withErrorStatus(failure.wait)
-    const details = { isOfAccount: true, ...(server.link.kind === 'stdio' && { didNotStart: true }), ...wait?.details }
+    const details = {
+      ...detailsFor('account-did-not-start'),
+      ...(server.link.kind === 'stdio' && { didNotStart: true }),
+      ...wait?.details,
+    }
     return {
       kind: 'rejected',
       error: new OperatingError('server-unavailable', message, { retry: 'elsewhere', ...wait, details }),
