@@ -104,7 +104,14 @@ const featureImports: Record<string, readonly string[]> = {
   // Backups cover the files that other features keep beside the log.
   cluster: ['clients/idempotency', 'security/tls'],
   servers: ['cluster', 'clients/sessions'],
-  security: ['clients/groups', 'clients/idempotency', 'clients/run-once', 'cluster/reload', 'servers/registry'],
+  security: [
+    'clients/groups',
+    'clients/idempotency',
+    'clients/listings',
+    'clients/run-once',
+    'cluster/reload',
+    'servers/registry',
+  ],
   workflows: ['observability/tracing'],
   settings: ['security/access', 'security/policies', 'servers/registry', 'clients/groups'],
   'user-data-retention': ['servers', 'security'],

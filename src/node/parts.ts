@@ -49,7 +49,6 @@ import type { Cluster } from '../features/cluster-state/cluster.ts'
 import type { CatalogSource } from '../features/servers/registry/catalog-source.ts'
 import type { CallId } from '../model/ids.ts'
 import type { Authorizer } from '../features/security/access/authorizer.ts'
-import type { OwnListings } from '../features/security/identity/own-listings.ts'
 import type { ListingLoader } from '../features/security/credentials/personal/listing-loader.ts'
 import type { StoredCredentials } from './security/stored-credentials.ts'
 import type { SessionSettings } from '../features/clients/sessions/session-settings.ts'
@@ -64,6 +63,7 @@ import type { LoadShedder } from '../api/http/load-shedder.ts'
 import type { Inventory } from '../features/servers/user-file-inventory/inventory.ts'
 import type { ConsequenceWarnings } from './cluster/consequences.ts'
 import type { DataOwners } from '../features/user-data-retention/data-owners.ts'
+import type { OwnListings } from '../features/clients/listings/own-listings.ts'
 
 /** The parts of a node, by the stage of its start at which they exist. These exist once consensus has started. */
 export type NodeBase = {

@@ -16,7 +16,6 @@ import { breakerPublisher } from '../../features/servers/routing/breaker-gossip.
 import { handleRouting } from '../../features/servers/routing/handlers.ts'
 import { healthEvents, type ServerReplicaState } from '../../features/servers/routing/health-events.ts'
 import { registerRoutingMetrics } from '../../features/servers/routing/metrics.ts'
-import { OwnListings } from '../../features/security/identity/own-listings.ts'
 import { reachOtherNodes } from '../../features/servers/bindings/other-nodes.ts'
 import { sendReceipts } from '../../features/servers/bindings/receipts.ts'
 import { failOverSubscriptions } from '../../features/servers/bindings/subscription-failover.ts'
@@ -30,6 +29,8 @@ import type { NodeParts, Parts } from '../parts.ts'
 import type { Deduplicator } from '../../features/clients/idempotency/deduplicator.ts'
 import { apisState } from '../../features/servers/apis/state.ts'
 import { policiesWithReads } from '../../features/servers/apis/read-only.ts'
+import { OwnListings } from '../../features/clients/listings/own-listings.ts'
+import { forwardable, inboundOf } from '../../features/security/identity/inbound.ts'
 
 /** Builds the path from a call to the replica that serves it. */
 export function wireRouting(
@@ -155,6 +156,10 @@ export function wireRouting(
     policyOf: servers.policyOf,
     sessions,
     principals,
+    headersOf(context, names) {
+      const inbound = inboundOf(context)
+      return inbound && forwardable(inbound, names)
+    },
     rpc: peers.rpc,
     upstreams: servers.upstreams,
     calls,

@@ -86,8 +86,10 @@ function programsOf(tool: Tool, launcher: Launcher, env: Environment, isUntruste
   const others = new Set([first, findOnPath(tool, ownPath, '/') ?? first])
   const runtimeOf = ({ program, searchPath }: Program): string => findOnPath('node', searchPath, '/') ?? program
   const isUsual = (each: Program): boolean => each.program === first && runtimeOf(each) === runtimeOf(usual)
-  const spare = Array.from(others, (program) => ({ program, searchPath: ownPath })).filter((each) => !isUsual(each))
-  return [usual, ...spare].filter((each) => !isUntrusted(each.program) && !isUntrusted(runtimeOf(each)))
+  const alternatives = Array.from(others, (program) => ({ program, searchPath: ownPath })).filter(
+    (each) => !isUsual(each),
+  )
+  return [usual, ...alternatives].filter((each) => !isUntrusted(each.program) && !isUntrusted(runtimeOf(each)))
 }
 
 function launcherFolderOf({ link }: Launcher, env: Environment): string | null {

@@ -56,9 +56,9 @@ export class EraLinks implements LinkSource {
 
   /** Other links to the same server, which share what is known of its era. */
   over(source: LinkSource): LinkSource {
-    const isPinned = this.#options.server.protocol === 'legacy'
+    const isEraFixed = this.#options.server.protocol === 'legacy'
     return {
-      open: (events) => (isPinned ? source.open(events) : new EraLink(this, source, this.#options, events)),
+      open: (events) => (isEraFixed ? source.open(events) : new EraLink(this, source, this.#options, events)),
       close: () => source.close(),
     }
   }
@@ -251,10 +251,10 @@ class EraLink implements Link {
   /** Answers `initialize` from `server/discover`. */
   async #discover(id: number, withheld: (() => void)[]): Promise<void> {
     const { limits, server } = this.#options
-    const isPinned = server.protocol === 'modern'
+    const isEraFixed = server.protocol === 'modern'
     this.#withheld = withheld
     // The caller's deadline for `initialize` is the one that counts. It may be extended, so allow for its maximum.
-    const outcome = await this.#askDiscovery(isPinned ? limits.handshakeTimeoutMs * startTimeoutsMax : probeTimeoutMs)
+    const outcome = await this.#askDiscovery(isEraFixed ? limits.handshakeTimeoutMs * startTimeoutsMax : probeTimeoutMs)
     const discovery = discoveryIn(outcome)
     this.#withheld = null
     if (discovery !== null && !this.#hasEnded) {
@@ -265,7 +265,7 @@ class EraLink implements Link {
     const refusal = errorStatusIn(outcome)
     if (refusal !== null && asksToWait(refusal))
       this.#events.ended({ kind: 'dead', reason: `refused server/discover with ${describeStatus(refusal)}` })
-    else if (isPinned) deliver(this.#events, id, provesLegacy(outcome) ? mismatch : outcome)
+    else if (isEraFixed) deliver(this.#events, id, provesLegacy(outcome) ? mismatch : outcome)
     for (const report of withheld) report()
   }
 

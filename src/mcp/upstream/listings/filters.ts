@@ -20,14 +20,14 @@ export class Filters {
   /** Undefined without pinning. */
   pin: PinFilter | undefined
   readonly #latest: () => Settings
-  readonly #pins: ToolPins | undefined
+  readonly #toolPins: ToolPins | undefined
   readonly #approvalsChanged: () => void
   #settings: Settings
   #isAttached = false
 
   constructor(latest: () => Settings, pins: ToolPins | undefined, approvalsChanged: () => void) {
     this.#latest = latest
-    this.#pins = pins
+    this.#toolPins = pins
     this.#approvalsChanged = approvalsChanged
     this.#settings = latest()
     this.pin = this.#pinFilter({ isServing: false })
@@ -36,12 +36,12 @@ export class Filters {
 
   /** Follows the cluster's approvals from now on. */
   attach(): void {
-    if (this.pin && !this.#isAttached) this.#pins?.attach(this.pin)
+    if (this.pin && !this.#isAttached) this.#toolPins?.attach(this.pin)
     this.#isAttached = true
   }
 
   detach(): void {
-    if (this.pin) this.#pins?.detach(this.pin)
+    if (this.pin) this.#toolPins?.detach(this.pin)
     this.#isAttached = false
   }
 
@@ -62,7 +62,7 @@ export class Filters {
   }
 
   #pinFilter(state: { readonly isServing: boolean }): PinFilter | undefined {
-    if (this.#pins === undefined || (this.#settings.pinning ?? 'off') === 'off') return undefined
-    return new PinFilter(this.#settings, this.#pins, this.#approvalsChanged, state)
+    if (this.#toolPins === undefined || (this.#settings.pinning ?? 'off') === 'off') return undefined
+    return new PinFilter(this.#settings, this.#toolPins, this.#approvalsChanged, state)
   }
 }

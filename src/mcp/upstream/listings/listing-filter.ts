@@ -27,10 +27,10 @@ type Kind = keyof OfferedNames
 export class ListingFilter {
   readonly #rules: Readonly<Record<Kind, Rules>>
   readonly #allowsAll: boolean
-  readonly #pins: PinFilter | undefined
+  readonly #toolPins: PinFilter | undefined
 
   constructor({ allow, deny }: { readonly allow: OfferedNames; readonly deny: OfferedNames }, pins?: PinFilter) {
-    this.#pins = pins
+    this.#toolPins = pins
     const matchers = (kind: Kind, patterns: readonly string[]): Matcher[] =>
       patterns.flatMap((pattern) => readingsOf(kind, pattern)).map(wildcardMatcher)
     const rules = (kind: Kind): Rules => ({
@@ -70,7 +70,7 @@ export class ListingFilter {
     if (this.#allowsAll) return offer
     const seen = { ...offer }
     for (const list of allLists) seen[list] = this.#filtered(offer[list], kindOf(list), namingOf(list))
-    seen.tools = this.#pins?.filter(seen.tools) ?? seen.tools
+    seen.tools = this.#toolPins?.filter(seen.tools) ?? seen.tools
     return allLists.every((list) => seen[list] === offer[list]) ? offer : seen
   }
 
@@ -78,9 +78,9 @@ export class ListingFilter {
   listed(list: ListKind, items: JsonText): JsonText {
     if (this.#allowsAll) return items
     const allowed = this.#filtered(items, kindOf(list), namingOf(list))
-    if (list !== 'tools' || this.#pins === undefined) return allowed
-    this.#pins.observeSession(allowed)
-    return this.#pins.filter(allowed)
+    if (list !== 'tools' || this.#toolPins === undefined) return allowed
+    this.#toolPins.observeSession(allowed)
+    return this.#toolPins.filter(allowed)
   }
 
   /** Filters the result of a list request. Other outcomes pass through unchanged. */
@@ -100,7 +100,7 @@ export class ListingFilter {
     if (isClear && name === undefined) return null
     if (!isClear || typeof name !== 'string')
       return { kind: 'error', error: rpcError(invalidParams, `params.${path.join('.')} must be a single string`) }
-    const isWithheld = kind === 'tools' && this.#pins?.mayCall(name) === false
+    const isWithheld = kind === 'tools' && this.#toolPins?.mayCall(name) === false
     return this.allows(kind, name) && !isWithheld ? null : { kind: 'error', error: unknownError(kind, name) }
   }
 

@@ -19,7 +19,7 @@ import { exceedsDepth } from '../../protocol/json-depth.ts'
  */
 export class PinFilter {
   readonly server: Pick<ConfiguredServer, 'name' | 'pinning'>
-  readonly #pins: ToolPins
+  readonly #toolPins: ToolPins
   readonly #changed: () => void
   #shared: readonly ToolDefinition[] | null = null
   /** Definitions that only per-session connections have listed, by digest. */
@@ -36,7 +36,7 @@ export class PinFilter {
   constructor(server: PinFilter['server'], pins: ToolPins, changed: () => void, { isServing = false } = {}) {
     this.#awaitsBaseline = isServing && !pins.hasBaseline(server.name)
     this.server = server
-    this.#pins = pins
+    this.#toolPins = pins
     this.#changed = changed
   }
 
@@ -47,7 +47,7 @@ export class PinFilter {
 
   /** Whether calls must wait for the first listing to be fetched and pinned. */
   get isWaiting(): boolean {
-    return this.#withholds && (this.#shared === null || !this.#pins.hasBaseline(this.server.name))
+    return this.#withholds && (this.#shared === null || !this.#toolPins.hasBaseline(this.server.name))
   }
 
   observeShared(list: JsonText): void {
@@ -56,7 +56,7 @@ export class PinFilter {
     const redefined = new Set(this.#shared.filter(({ digest }) => !before.has(digest)).map(({ name }) => name))
     for (const [digest, { name }] of this.#perSession) if (redefined.has(name)) this.#perSession.delete(digest)
     this.#evaluate()
-    this.#pins.observed(this)
+    this.#toolPins.observed(this)
   }
 
   observeSession(list: JsonText): void {
@@ -69,12 +69,12 @@ export class PinFilter {
     if (added.length === 0) return
     for (const tool of added) this.#perSession.set(tool.digest, tool)
     this.refresh()
-    this.#pins.observed(this)
+    this.#toolPins.observed(this)
   }
 
   /** Applies changed approvals. */
   refresh(): void {
-    this.#awaitsBaseline &&= !this.#pins.hasBaseline(this.server.name)
+    this.#awaitsBaseline &&= !this.#toolPins.hasBaseline(this.server.name)
     this.#evaluate()
     this.#changed()
   }
@@ -87,7 +87,7 @@ export class PinFilter {
   filter(list: JsonText): JsonText {
     if (!this.#withholds) return list
     const shown = definitionsOf(list).filter(
-      ({ name, digest }) => this.#verdicts.get(name) !== false && this.#pins.isApproved(this.server.name, digest),
+      ({ name, digest }) => this.#verdicts.get(name) !== false && this.#toolPins.isApproved(this.server.name, digest),
     )
     return asJsonText(`[${shown.map(({ text }) => text).join(',')}]`)
   }
@@ -99,7 +99,10 @@ export class PinFilter {
   #evaluate(): void {
     this.#verdicts.clear()
     for (const { name, digest } of this.observed ?? [])
-      this.#verdicts.set(name, this.#verdicts.get(name) !== false && this.#pins.isApproved(this.server.name, digest))
+      this.#verdicts.set(
+        name,
+        this.#verdicts.get(name) !== false && this.#toolPins.isApproved(this.server.name, digest),
+      )
   }
 }
 

@@ -33,7 +33,8 @@ export class EndpointSet implements Connections {
   /** In tier order. */
   readonly #endpoints: readonly Endpoint[]
   readonly #pool: Balancer<Endpoint>
-  readonly #pins = new Map<SessionId, Endpoint>()
+  /** The endpoint that has taken each session's latest call. */
+  readonly #bySession = new Map<SessionId, Endpoint>()
   /** Where recent calls got no answer, so that a retry by the calling node goes elsewhere. */
   readonly #unanswered: ExpiringMap<CallId, Endpoint[]>
   #published: ConnectionStatus | null = null
@@ -109,7 +110,7 @@ export class EndpointSet implements Connections {
   async call(call: Call, listener: CallListener, cancelled: AbortSignal): Promise<Outcome> {
     if (call.method === refreshListMethod) return this.#best().upstream.call(call, listener, cancelled)
     if (call.method === ownListMethod) {
-      const holder = (call.origin && this.#pins.get(call.origin.session)) ?? this.#best()
+      const holder = (call.origin && this.#bySession.get(call.origin.session)) ?? this.#best()
       return holder.upstream.call(call, listener, cancelled)
     }
     const { clock, latest } = this.#options
@@ -130,7 +131,7 @@ export class EndpointSet implements Connections {
       const endpoint =
         (outcome === undefined ? holder : undefined) ?? this.#choose(session, [...avoided, ...refused], principal)
       if (endpoint === undefined || refused.includes(endpoint)) break
-      if (session !== null) this.#pin(session, endpoint)
+      if (session !== null) this.#assign(session, endpoint)
       const ticket = isEventStream(call) ? null : this.#pool.begin(endpoint, endpoint !== holder)
       const begunAt = clock.monotonic()
       outcome = await endpoint.upstream.call(attempt, listener, cancelled)
@@ -158,10 +159,10 @@ export class EndpointSet implements Connections {
   }
 
   adopt(session: SessionId): void {
-    const pinned = this.#pins.get(session)
-    const endpoint = pinned?.isReady === true ? pinned : this.#choose(session, [])
+    const assigned = this.#bySession.get(session)
+    const endpoint = assigned?.isReady === true ? assigned : this.#choose(session, [])
     if (endpoint === undefined) return
-    this.#pin(session, endpoint)
+    this.#assign(session, endpoint)
     endpoint.upstream.adopt(session)
   }
 
@@ -176,7 +177,7 @@ export class EndpointSet implements Connections {
       isEndpoint: true,
       reconnects: true,
       onSessionGone: (session) => {
-        if (this.#pins.get(session) === endpoint) this.#pins.delete(session)
+        if (this.#bySession.get(session) === endpoint) this.#bySession.delete(session)
       },
       onStatus: (status) => this.#onStatus(endpoint, status),
     })
@@ -230,12 +231,12 @@ export class EndpointSet implements Connections {
   ): Endpoint | undefined {
     const { clock, latest } = this.#options
     const server = latest()
-    const pinned = session === null ? undefined : this.#pins.get(session)
+    const assigned = session === null ? undefined : this.#bySession.get(session)
     const rankOf = (each: Endpoint): number =>
       (failed.includes(each) ? 16 : 0) +
       (each.status.reason === '' ? 0 : 8) +
       2 * each.tierRank +
-      (each === pinned ? 0 : 1)
+      (each === assigned ? 0 : 1)
     const { strategy } = server.loadBalancing
     // Endpoints gossip no gauges, so calls in flight are the only measure of their load.
     const usable = strategy === 'resource_aware' ? 'least_connections' : strategy
@@ -259,9 +260,9 @@ export class EndpointSet implements Connections {
 
   /** The endpoint that holds state which this call needs. It outranks tiers, health and breakers. */
   #holderOf(session: SessionId, call: Call): Endpoint | undefined {
-    const pinned = this.#pins.get(session)
-    return pinned?.isReady === true && (isolatesEverySession(pinned.status.isolation) || isBound(call))
-      ? pinned
+    const assigned = this.#bySession.get(session)
+    return assigned?.isReady === true && (isolatesEverySession(assigned.status.isolation) || isBound(call))
+      ? assigned
       : undefined
   }
 
@@ -271,9 +272,9 @@ export class EndpointSet implements Connections {
     return this.#ready().find(({ index }) => stream !== undefined || index === continuation.endpoint)
   }
 
-  #pin(session: SessionId, endpoint: Endpoint): void {
-    const previous = this.#pins.get(session)
-    this.#pins.set(session, endpoint)
+  #assign(session: SessionId, endpoint: Endpoint): void {
+    const previous = this.#bySession.get(session)
+    this.#bySession.set(session, endpoint)
     if (previous === undefined || previous === endpoint) return
     this.#options.table.release(session, previous.upstream)
     endpoint.upstream.adopt(session)

@@ -18,10 +18,10 @@ import { ExpiringMap } from '../../../../std/expiring-map.ts'
 import { jsonScalarAt, toJsonText } from '../../../../std/json/json-text.ts'
 import { pause } from '../../../../std/pause.ts'
 import { within } from '../../../../std/within.ts'
-import type { OwnListings } from '../../identity/own-listings.ts'
 import type { Registry } from '../../../servers/registry/registry.ts'
 import { hasSubjectToken } from '../../identity/subject-token.ts'
 import type { PersonalCredentials } from './personal-credentials.ts'
+import type { OwnListings } from '../../../clients/listings/own-listings.ts'
 
 export class ListingLoader {
   readonly #ports: LoaderPorts

@@ -8,9 +8,9 @@ import { OperatingError } from '../../../../model/operating-error.ts'
 import type { RequestContext } from '../../../../model/identity/principal.ts'
 import type { Sealer } from '../../../../state/sealer.ts'
 import type { Log } from '../../../../std/log/log.ts'
-import type { OwnListings } from '../../identity/own-listings.ts'
 import type { CatalogSource } from '../../../servers/registry/catalog-source.ts'
 import type { PersonalCredentials } from './personal-credentials.ts'
+import type { OwnListings } from '../../../clients/listings/own-listings.ts'
 
 /**
  * A server that is called with each user's own credentials may list other tools, prompts and resources for each. This

@@ -14,7 +14,7 @@ import { textAt } from '../../../mcp/protocol/modern.ts'
 import type { Catalog, ServerCatalog } from '../../../mcp/routing/catalog.ts'
 import { isPlaceholder, markedOffer } from '../../../mcp/routing/personal-servers.ts'
 import { ownListMethod, ownListWaitMs, type ListKind } from '../../../mcp/upstream/listings/listings.ts'
-import { forwardedNames } from '../../../model/identity/caller-headers.ts'
+import { forwardedNames, type HeaderValues } from '../../../model/identity/caller-headers.ts'
 import { callerKeys } from '../../../model/identity/caller.ts'
 import { isPersonal } from '../../../model/server/credential-references.ts'
 import type { CallId, NodeId, ServerName, SessionId } from '../../../model/ids.ts'
@@ -29,7 +29,6 @@ import type { Clock } from '../../../std/clock.ts'
 import { ExpiringMap } from '../../../std/expiring-map.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { asJsonText, jsonMembers, toJsonText } from '../../../std/json/json-text.ts'
-import { forwardable, inboundOf } from './inbound.ts'
 
 export type OwnListingsOptions = {
   readonly catalog: () => Catalog
@@ -38,6 +37,8 @@ export type OwnListingsOptions = {
   readonly policyOf: PolicyLookup
   readonly sessions: Pick<Pins<SessionId>, 'pinOf'> & { asks(session: SessionId): boolean }
   readonly principals: Pick<Pins<string>, 'pinOf'>
+  /** The values of these headers in the client's request, if it came over HTTP. */
+  readonly headersOf: (context: RequestContext, names: ReadonlySet<string>) => HeaderValues | undefined
   readonly rpc: Rpc
   readonly upstreams: Upstreams
   readonly calls: Calls
@@ -173,11 +174,8 @@ export class OwnListings implements OwnListingsPort {
 
   #keyOf(context: Viewing): string {
     const client = context[clientKey] ?? ''
-    const inbound = this.#headers.size === 0 ? undefined : inboundOf(context)
-    const caller = callerKeys.connection({
-      ...context,
-      forwardedHeaders: inbound && forwardable(inbound, this.#headers),
-    })
+    const forwardedHeaders = this.#headers.size === 0 ? undefined : this.#options.headersOf(context, this.#headers)
+    const caller = callerKeys.connection({ ...context, forwardedHeaders })
     return `${caller} ${typeof client === 'string' ? client : `${client.capabilities}${client.clientInfo}`}`
   }
 
