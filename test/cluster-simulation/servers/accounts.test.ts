@@ -3,7 +3,7 @@ import { expect, it } from 'vitest'
 import { personal, scenario, type Office } from './office.ts'
 
 const oneNode = { env: personal, placement: { replicas: 1 } }
-const tokens = (office: Office): string[] => office.processes.map(({ link }) => link.env.TOKEN).toSorted()
+const tokens = (office: Office): string[] => office.processes.map(({ link }) => String(link.env.TOKEN)).toSorted()
 
 /** Counts the starts of the server's program from now on. */
 function countStarts({ cluster }: Office): { count: number } {
