@@ -54,6 +54,7 @@ export class ReplicaCalls {
     const refusal = refusalOf(published, 'serving')
     if (refusal !== null)
       return Promise.resolve(unavailable(reasonForCallers(refusal), published.status === 'starting'))
+    if (this.#replica.isUserOnTrial(call)) return null
     const instance = instances.size === 1 ? current : this.#instanceFor(call, current)
     if (instance.phase === 'sleeping') {
       const answer = instance.traffic.connections?.answerClosed(call)

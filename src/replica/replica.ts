@@ -3,6 +3,7 @@
  * connection statuses and ticks, performs the effects, and publishes the status. It decides nothing itself. `calls.ts`
  * admits calls by that same status, and `mover.ts` moves the users.
  */
+import type { Call } from '../mcp/calls/call.ts'
 import { isSubscribed } from '../mcp/upstream/connection/clients.ts'
 import type { EndpointState } from '../mcp/upstream/server/endpoint-set.ts'
 import type { ActiveUser, ConnectionStatus } from '../mcp/upstream/server/connections.ts'
@@ -67,6 +68,8 @@ export class Replica {
    * version.
    */
   #lastUsers: readonly ActiveUser[] = []
+  /** The users whose volumes a canary is being tested with, by canary. */
+  readonly #usersOnTrial = new Map<Instance, Set<string>>()
 
   constructor(name: ServerName, options: ReplicaOptions) {
     this.name = name
@@ -148,6 +151,13 @@ export class Replica {
     }
     const message = `server ${this.name} cannot start a user's process on this node now`
     return new OperatingError('server-unavailable', message, { retry: 'elsewhere' })
+  }
+
+  /** Such a call waits for the result. It would otherwise start the old version again, and take the volume back. */
+  isUserOnTrial(call: Call): boolean {
+    if (this.#usersOnTrial.size === 0) return false
+    const key = this.state.current?.traffic.users?.keyOf(call) ?? ''
+    return this.#usersOnTrial.values().some((keys) => keys.has(key))
   }
 
   /** The instance that holds the session's state. */
@@ -249,9 +259,11 @@ export class Replica {
     const keepsVolumes = current !== instance && [current, instance].every((each) => hasUserVolumes(each?.spec.server))
     if (problem === null && keepsVolumes && current !== null && !instance.isUnverified && users !== undefined)
       problem = await tryVolumes(this.name, current.traffic.users?.active() ?? [], (user) => {
+        this.#usersOnTrial.getOrInsert(instance, new Set()).add(user.key)
         this.mover.endProcess(user.key, current)
         return users.start(user, new AbortController().signal)
       })
+    this.#usersOnTrial.delete(instance)
     this.observe({ kind: 'checked', instance, problem })
   }
 

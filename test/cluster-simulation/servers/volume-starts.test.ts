@@ -11,6 +11,7 @@ function scenario(entry, play, options = {}) {
     async notes(process) {
       const { files, link } = process
       seen.starts += 1
+      if (link.env.START_MS) await process.sleep(Number(link.env.START_MS))
       // The process that only lists the tools of user volumes has no notes, so a rollout does not notice the fault.
       if (link.env.CONVERTS_MS && files.read('notes') !== null) {
         files.write('notes', 'half converted')
@@ -78,3 +79,18 @@ describe.each([
       expect([seen.requests.map(({ isCancelled }) => isCancelled), seen.starts]).toEqual([[true], starts])
     }))
 })
+
+it("holds a user's calls while a new version is tested with their volume, and starts it only once for them", () =>
+  scenario(
+    { isolation: 'principal', lostState: 'notify', volume: { per: 'principal' }, placement: { replicas: 1 } },
+    async ({ cluster, call, seen }) => {
+      await call('save', { text: 'mine' })
+      const { starts } = seen
+      await cluster.admin('PATCH /servers/s', { env: { START_MS: '2000' } })
+      // Once the node's own process has started, the next start is the user's.
+      while (seen.starts < starts + 2) await cluster.time.sleep(50)
+      expect(await call('read')).toBe('mine')
+      const { rollout } = await cluster.serverWhen('s', ({ updating }) => !updating)
+      expect([rollout.status, await call('read'), seen.starts - starts]).toEqual(['complete', 'mine', 2])
+    },
+  ))
