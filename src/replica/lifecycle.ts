@@ -88,6 +88,11 @@ export class ReplicaLifecycle {
     return [...this.instances].filter((instance) => instance.retirement !== null && instance !== this.current)
   }
 
+  /** Whether a user's next call may still reach a replaced instance. The sessions that it keeps do not count. */
+  get isMovingUsers(): boolean {
+    return this.draining.some((instance) => this.#options.hasUsers(instance))
+  }
+
   /** The instances that take calls. */
   get inUse(): Instance[] {
     return this.current === null ? [] : [this.current, ...this.draining]
@@ -191,7 +196,7 @@ export class ReplicaLifecycle {
     if (current !== null && this.#keeps(current, spec)) this.#applySettings(current, spec, gate)
     else if (gate === null || (gate.rollout === null && current && confinesMore(current.spec.server, spec.server)))
       this.#set(spec)
-    else if (!this.#reinstate(spec)) this.#startTrial(spec, gate, lastHealthy)
+    else if (!this.#reinstate(spec, gate)) this.#startTrial(spec, gate, lastHealthy)
   }
 
   /**
@@ -252,7 +257,7 @@ export class ReplicaLifecycle {
   }
 
   /** A rollback returns to the old process if that still runs, so that its sessions lose nothing. */
-  #reinstate(spec: ReplicaSpec): boolean {
+  #reinstate(spec: ReplicaSpec, gate: Gate): boolean {
     const { server, epoch } = spec
     if (this.current === null || epoch > 0 || spec.units !== undefined || runsAlike(this.current.spec.server, server))
       return false
@@ -260,19 +265,20 @@ export class ReplicaLifecycle {
     if (old === undefined) return false
     this.#agenda.log('info', 'replica-reinstated')
     old.reconfigure(spec)
-    this.#promote(old)
+    this.#promote(old, gate)
     return true
   }
 
-  #promote(next: Instance): void {
+  #promote(next: Instance, { endsSessions = false }: Pick<Gate, 'endsSessions'> = {}): void {
     const previous = this.current
     this.current = next
     this.startFailures = 0
     next.retirement = null
+    if (endsSessions) for (const older of this.draining) older.retire(0)
     if (previous === null || previous === next) return
     const { server } = next.spec
     const old = previous.spec.server
-    const keepsSessions = !sharingOf(old).hasOneProcessPerUser && grantsAlike(old, server)
+    const keepsSessions = !endsSessions && !sharingOf(old).hasOneProcessPerUser && grantsAlike(old, server)
     const movesUsers = previous.isReady && keepsUsers(old, server)
     previous.retire(keepsSessions ? rolloutSettingsOf(server).drainMs : 0)
     if (movesUsers) return this.#agenda.add({ kind: 'move-users', instance: previous })
@@ -332,9 +338,10 @@ export class ReplicaLifecycle {
 
   #passTrial(instance: Instance): void {
     this.#agenda.log('info', 'replica-trial-passed')
+    const gate = this.trial?.gate
     this.trial = this.lastFailure = null
     instance.phase = 'serving'
-    this.#promote(instance)
+    this.#promote(instance, gate)
   }
 
   #failTrial(reason: string): void {

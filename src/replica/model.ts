@@ -7,9 +7,9 @@ import type { ReplicaSpec } from './spec.ts'
 
 /**
  * The test that a replacement must pass: it must stay healthy for `healthyMs`. `rollout` is the id of the rollout that
- * waits for the result.
+ * waits for the result. With `endsSessions`, sessions then switch to it at once.
  */
-export type Gate = { readonly healthyMs: number; readonly rollout: number | null }
+export type Gate = { readonly healthyMs: number; readonly rollout: number | null; readonly endsSessions?: boolean }
 
 /** What the node wants of the replica. */
 export type Command =

@@ -282,8 +282,12 @@ export class Mover {
   }
 
   #forget(owner: string): void {
-    this.#owners.get(owner)?.next?.cancelled.abort()
+    const tracked = this.#owners.get(owner)
+    tracked?.next?.cancelled.abort()
     this.#owners.delete(owner)
+    if (tracked === undefined || tracked.instance === this.#replica.state.current) return
+    // A rollout waits for the last user to leave a replaced instance.
+    if (!this.hasUsers(tracked.instance)) queueMicrotask(() => this.#options.onChange(this.#replica.name))
   }
 
   /** Returns a signal that aborts when the next process changes again. */

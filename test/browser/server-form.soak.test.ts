@@ -88,7 +88,7 @@ it('adds an uploaded server after its warnings, and ships a new version of it', 
   await expectText(dialog.getByRole('alert'), 'is not a relative path inside the package')
   await chooseArchive(dialog, { ...greeter('hello'), '.env': 'A=1' })
   await button(dialog, 'Add server').click()
-  await expectText(dialog.getByRole('status'), 'greeter.zip: the upload includes ".env"')
+  await expectText(dialog.getByRole('status'), 'greeter.zip: left out ".env"')
   await expectAccessible(page, 'server-upload')
   expect((await api('servers')).servers).toEqual([])
   await button(dialog, 'Add anyway').click()

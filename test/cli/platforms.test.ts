@@ -4,7 +4,7 @@ import path from 'node:path'
 import { Command } from 'commander'
 import { afterEach, expect, it } from 'vitest'
 import { roleOption } from '../../src/cli/commands/security/key.ts'
-import { packForUpload } from '../../src/cli/commands/servers/upload-directory.ts'
+import { packForUpload, scanForUpload } from '../../src/cli/commands/servers/upload-directory.ts'
 import { itemsOf, withJoinedLists } from '../../src/cli/lists.ts'
 import type { Terminal } from '../../src/cli/printers/terminal.ts'
 import { tarMembers } from '../../src/features/servers/packages/archive.ts'
@@ -84,7 +84,12 @@ it('uploads programs as executable from Windows, and refuses one that cannot run
   }
   const [directory, archive] = [directoryWith(files), path.join(directoryWith(), 'out')]
   const terminal = { stderr: { write: () => true }, env: {}, interrupted: new AbortController().signal } as Terminal
-  const pack = (command: string) => packForUpload(terminal, { directory, include: [], entry: { command } }, archive)
+  const pack = async (command: string) =>
+    packForUpload(
+      terminal,
+      await scanForUpload({ directory, include: [], entry: { command } }, terminal.interrupted),
+      archive,
+    )
   actAs('win32')
   await expect(pack('./dos.sh')).rejects.toThrow('save it with LF')
   await expect(pack('.\\run.sh')).rejects.toThrow('write ./run.sh')

@@ -1,6 +1,7 @@
+import { chmodSync } from 'node:fs'
 import path from 'node:path'
 import { expect, it } from 'vitest'
-import { packForUpload } from '../../src/cli/commands/servers/upload-directory.ts'
+import { contentHashOfScan, packForUpload, scanForUpload } from '../../src/cli/commands/servers/upload-directory.ts'
 import type { Terminal } from '../../src/cli/printers/terminal.ts'
 import { directoryWith, type Files } from '../features/servers/packages/archives.ts'
 
@@ -20,8 +21,9 @@ async function pack(commandLine: string, include: string[] = [], isTTY = false, 
   let printed = ''
   const stderr = { isTTY, write: (text) => (printed += text) }
   const terminal = { stderr, env: {}, interrupted: new AbortController().signal } as Terminal
-  await packForUpload(terminal, { directory, include, entry: { command, args } }, path.join(directoryWith(), 'out'))
-  return printed
+  const scanned = await scanForUpload({ directory, include, entry: { command, args } }, terminal.interrupted)
+  await packForUpload(terminal, scanned, path.join(directoryWith(), 'out'))
+  return [...scanned.warnings.map((text) => `warning: ${text}`), ...scanned.notes, printed].join('\n')
 }
 
 it.each(['node dist/main.js', './dist/main.js', 'node start.js', 'node .', 'npm start', 'npm run start'])(
@@ -76,4 +78,52 @@ it.each(['absent', '../..'])('refuses --include %s', async (include) => {
 
 it('shows its progress on a terminal', async () => {
   expect(await pack('node index.js', [], true)).toMatch(/packing \d+ B: 100%/)
+})
+
+const { signal } = new AbortController()
+const scan = (directory: string, include: string[] = []) =>
+  scanForUpload({ directory, include, entry: { command: 'node' } }, signal)
+
+it.each(['.env', '.env.local', '.env.production', 'config/.env', 'prod.env', '.envrc', '.env~', '.ENV'])(
+  'leaves out %s unless --include names the file itself',
+  async (file) => {
+    const directory = directoryWith({ 'config/a.js': '', [file]: 'TOKEN=1' })
+    for (const include of [[], ['.'], ['config']]) {
+      const { tree, notes } = await scan(directory, include)
+      expect(tree.entries.has(file)).toBe(false)
+      expect(notes).toEqual([expect.stringContaining(`left out "${file}", because`)])
+    }
+    expect((await scan(directory, [`./${file}`])).tree.entries.has(file)).toBe(true)
+  },
+)
+
+it.each(['.env.example', '.env.local.sample', 'example.env', 'env.js', '.env/bin/a', 'node_modules/a/.env'])(
+  'uploads %s',
+  async (file) => {
+    const { tree, notes } = await scan(directoryWith({ [file]: '' }))
+    expect([tree.entries.has(file), notes]).toEqual([true, []])
+  },
+)
+
+it('warns if the command names a .env file that stays behind', async () => {
+  const printed = await pack('node --env-file=.env a.js', [], false, { '.env': '', 'a.js': '' })
+  expect(printed).toContain('the command needs ".env", which may hold secrets; to upload it, add: --include .env')
+})
+
+it('gives two checkouts the same content hash, and any change of the code another', async () => {
+  const hashOf = async (given: Files, mode = 0o644) => {
+    const directory = directoryWith({ '.gitignore': '*.pyc', 'a.py': 'a', ...given })
+    chmodSync(path.join(directory, 'a.py'), mode)
+    return contentHashOfScan(await scan(directory), signal)
+  }
+  const first = await hashOf({})
+  expect(await hashOf({ '__pycache__/a.pyc': '', '.DS_Store': '', '.env': 'A=1' }, 0o600)).toBe(first)
+  const changes = [
+    hashOf({ 'a.py': 'b' }),
+    hashOf({ b: '' }),
+    hashOf({ c: '' }),
+    hashOf({ b: '-> a.py' }),
+    hashOf({}, 0o755),
+  ]
+  expect(new Set([first, ...(await Promise.all(changes))]).size).toBe(6)
 })

@@ -35,7 +35,8 @@ export const archiveOf = (files: Record<string, string>): Buffer => Buffer.from(
 export async function receiveUpload(archive, _options, store) {
   const files = Object.entries(await filesIn(archive)).toSorted(([a], [b]) => (a < b ? -1 : 1))
   if (files.length === 0) throw new OperatingError('bad-request', 'the package has no files')
-  return { stored: await store([archiveOf(Object.fromEntries(files))]), files: files.length, warnings: [] }
+  const stored = await store([archiveOf(Object.fromEntries(files))])
+  return { stored, files: files.length, warnings: [], contentHash: JSON.stringify(files) }
 }
 
 export function memoryPackages(system: MemoryFileSystem, access: Access, { registry, kind: kindOf }): PackageDisk {
@@ -155,6 +156,7 @@ function memoryCopies(system, { now, later }, root, { blobs }) {
     unstored: () => [],
     scratch: () => `${root}/.tmp`,
     confirm() {},
+    unpackAhead() {},
     touch() {},
     isAbandoned: async (directory) => writtenFiles(directory).length === 0,
     async ensure(directory, archive, { spare } = {}) {

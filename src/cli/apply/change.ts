@@ -45,8 +45,13 @@ export function settingChange(change: SettingChange, before: Sections, after: Se
   }
 }
 
-export function updateFields(plan: UpdatePlan | null): Pick<Change, 'keys' | 'users' | 'rollout'> {
+/** A dry run does not know the digest of a changed folder, so the plan names the folder. */
+export function updateFields(
+  plan: UpdatePlan | null,
+  changedFolder?: string,
+): Pick<Change, 'keys' | 'users' | 'rollout'> {
   if (plan === null) return { keys: [] }
   const { changes, strategy, start, replace, stop, users } = plan
-  return { keys: changes, users: users ?? 0, rollout: { strategy, start, replace, stop } }
+  const keys = changes.map((each) => (each.key === 'package.upload' ? { ...each, to: changedFolder ?? each.to } : each))
+  return { keys, users: users ?? 0, rollout: { strategy, start, replace, stop } }
 }

@@ -31,6 +31,8 @@ export type Declaration = ManagedObject & {
   readonly value: Readonly<Record<string, unknown>>
   /** `FILE:LINE`. */
   readonly place: string
+  /** The folder that a server's `package.upload` has named, if it differs from what the server runs. */
+  readonly changedFolder?: string
   /** Of a workflow. */
   readonly text?: string
   /** Puts the file and line before one of the cluster's messages about the object. */

@@ -46,7 +46,9 @@ export async function exportDocuments(client: Client, owner?: string): Promise<E
     const { entry } = await client.call(serverExport, { name })
     setAt(sections, ['mcpServers', name], entry)
     if (isObject(entry['package']) && entry['package']['upload'] !== undefined)
-      notes.push(`server ${name} names an upload, which another cluster needs to receive first`)
+      notes.push(
+        `server ${name} names an upload by its digest; for another cluster, or to ship edits, write its folder in package.upload`,
+      )
     if (isObject(entry['api']) && entry['api']['digest'] !== undefined)
       notes.push(
         `server ${name} names an uploaded OpenAPI file; apply reads it again if api.openapi is its path from the applied file`,

@@ -2,7 +2,7 @@
  * `quorate apply` makes the cluster match a set of files, over ordinary operations, so that rights, the trust rule, the
  * audit log and rollouts hold as they do for any request.
  *
- * 1. declarations.ts reads the files with the node's loader.
+ * 1. declarations.ts reads the files with the node's loader. folders.ts uploads the servers' code, which no entry names yet.
  * 2. ownership.ts decides from the cluster's claims what this owner may change and prune.
  * 3. survey.ts compares each object with the cluster, and has the cluster check it in a dry run. forecast.ts asks
  *    the cluster what the changes would break together.

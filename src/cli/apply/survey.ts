@@ -122,7 +122,7 @@ export class Survey {
     const views = new Map(servers.map((server) => [server.name, server]))
     for (const declaration of this.#of('server'))
       await this.attempt(declaration.locate, async () => {
-        const { name, locate, value } = declaration
+        const { name, locate, value, changedFolder } = declaration
         const installs = !views.has(name) && (await getsDefaultInstall(this.#client, value))
         if (installs) this.defaultInstalls.add(name)
         const outcome = await this.#client.call(serverApply, { ...serverInput(declaration, installs), ...this.#dryRun })
@@ -138,7 +138,15 @@ export class Survey {
         if (action !== 'none') {
           for (const group of groups) this.joinedGroups.add(group)
           const notes = [...(installs ? [defaultInstallNote] : []), ...defaults].map(withKeysForFlags)
-          this.changes.push({ kind: 'server', name, action, ...updateFields(plan), affects: null, notes })
+          if (action === 'add' && changedFolder !== undefined) notes.unshift(`runs the files of ${changedFolder}`)
+          this.changes.push({
+            kind: 'server',
+            name,
+            action,
+            ...updateFields(plan, changedFolder),
+            affects: null,
+            notes,
+          })
           this.inner.push({ kind: 'server', name, action, changesAccess })
         } else if (view?.rollout.status === 'running' || view?.rollout.status === 'paused')
           this.inner.push({ kind: 'server', name, action: 'await-rollout', changesAccess })

@@ -33,6 +33,7 @@ server add db --catalog io.github.example/postgres # A server that "server searc
 server add notes --file .mcp.json # The entry "notes" in a client's file
 server update memory --set timeoutMs=5000
 server update greeter --upload ./greeter # A new version of that code
+server update greeter --upload ./greeter --watch # Deploy each change that you save
 server update docs --replicas 2 --dry-run
 server enable memory
 server disable memory

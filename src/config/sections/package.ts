@@ -25,15 +25,31 @@ const settings = z.strictObject({
     about: 'time allowed for the install',
   }),
   upload: optionalText({
-    about: 'digest of an uploaded archive, in whose copy the command runs',
+    about: 'digest of an uploaded archive, in whose copy the command runs; in a file for apply, also a folder',
+    expected: 'the 64 hex digits that an upload has returned; only "quorate apply" takes a folder here',
+    test: isPackageDigest,
+  }),
+  include: textList({
+    about: 'paths in the uploaded folder to send although Git ignores them, or they are .env files',
+    expected: 'a relative path inside the uploaded folder, such as build',
+    test: (text) => /^[^/\0][^\0]*$/.test(text) && !text.split('/').includes('..'),
+  }),
+  fingerprint: optionalText({
+    about: "hash of the upload's paths and bytes, which the CLI writes so that apply can skip an unchanged folder",
     expected: 'the 64 hex digits that an upload has returned',
     test: isPackageDigest,
   }),
   install: flag({ default: false, about: "install the upload's dependencies once, with uv or npm, and store them" }),
 })
 
-function withoutUnset({ upload, install, ...rest }: z.output<typeof settings>): PackageSettings {
-  return { ...rest, ...(upload !== null && { upload }), ...(install && { install }) }
+function withoutUnset({ upload, include, fingerprint, install, ...rest }: z.output<typeof settings>): PackageSettings {
+  return {
+    ...rest,
+    ...(upload !== null && { upload }),
+    ...(include.length > 0 && { include }),
+    ...(fingerprint !== null && { fingerprint }),
+    ...(install && { install }),
+  }
 }
 
 const fromFlag = (value: unknown): unknown => (value === true ? {} : value === false ? null : value)

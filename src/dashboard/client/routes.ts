@@ -131,7 +131,7 @@ export const routes = {
   'server.restart': ['POST', '/v1/servers/{name}/restart'] as Route<typeof serverRestart>,
   'server.rollback': ['POST', '/v1/servers/{name}/rollback', { query: ['dryRun', 'ifRevision'] }] as Route<typeof serverRollback>,
   'server.show': ['GET', '/v1/servers/{name}'] as Route<typeof serverShow>,
-  'server.update': ['PATCH', '/v1/servers/{name}', { query: ['dryRun', 'force', 'ifRevision', 'allowNamedHosts'] }] as Route<typeof serverUpdate>,
+  'server.update': ['PATCH', '/v1/servers/{name}', { query: ['dryRun', 'force', 'quick', 'ifRevision', 'allowNamedHosts'] }] as Route<typeof serverUpdate>,
   'server.upload': ['POST', '/v1/packages', { text: 'archive' }] as Route<typeof serverUpload>,
   'session.close': ['DELETE', '/v1/sessions/{id}'] as Route<typeof sessionClose>,
   'session.list': ['GET', '/v1/sessions'] as Route<typeof sessionList>,

@@ -130,6 +130,10 @@ export const levelOf = {
   volumesOutliveKeys: 13,
   /** An update records why the version that it replaces has never started. */
   startFailures: 13,
+  /** An entry remembers the fingerprint of its upload, and the paths that it includes. */
+  uploadedFolders: 13,
+  /** An update may skip the waits of its rollout. */
+  quickRollouts: 13,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

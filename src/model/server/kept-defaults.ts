@@ -65,10 +65,16 @@ function packageOf({ entry, stored }: Omit<Replacement, 'state'>, offered: unkno
   const [given, before] = [uploadKeysOf(entry), uploadKeysOf(stored)]
   if (given !== null && before !== null) {
     const isKept = before['install'] === true && given['install'] === undefined && !losesInstallDefault(stored, entry)
-    return isKept ? { package: { ...given, install: true } } : {}
+    return { package: { ...sourceKeysOf(given, before), ...given, ...(isKept && { install: true }) } }
   }
   const wasDeclined = declined === true && offered === true
   return offered === undefined || wasDeclined ? {} : { package: offered }
+}
+
+/** An entry that names the stored upload only by its digest keeps what the CLI has noted about that upload's folder. */
+function sourceKeysOf(given: Entry, { upload, fingerprint, include }: Entry): Entry {
+  if (given['upload'] !== upload || given['fingerprint'] !== undefined) return {}
+  return { ...(fingerprint !== undefined && { fingerprint }), ...(include !== undefined && { include }) }
 }
 
 /** Only the `volume` key itself, or another choice of processes, takes a server's volume away or gives it one. */

@@ -66,7 +66,14 @@ export const serverKeys = {
   package: {
     ...code,
     level: 4,
-    members: { ...alike('upload', 'recipe'), install: { level: 12 }, installHosts: live, timeoutMs: live },
+    members: {
+      ...alike('upload', 'recipe'),
+      install: { level: 12 },
+      installHosts: live,
+      timeoutMs: live,
+      include: { ...live, level: 13 },
+      fingerprint: { ...live, level: 13 },
+    },
   },
   forwardHeaders: { ...code, level: 3 },
   identityHeaders: { ...code, level: 3 },

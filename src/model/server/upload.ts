@@ -6,6 +6,26 @@ export const uploadLimits = { bytes: 2 * 2 ** 30, entries: 250_000 } as const
 
 export const programsMax = 16
 
+/** How many `.env` files one upload may name. */
+export const envFilesMax = 64
+
+/** In a dry run, this digest stands for files that the caller has not uploaded yet. No upload can have it. */
+export const pendingUpload = '0'.repeat(64)
+
+/** A repository, and what macOS adds to folders and archives. No upload has these. */
+export const isClutter = (name: string): boolean => /(?:^|\/)(?:\.git|__MACOSX|\.DS_Store|\._[^/]*)(?:\/|$)/.test(name)
+
+/**
+ * Whether a file has a name such as `.env`, `.env.local`, `prod.env` or `.envrc`, and is no example or part of a
+ * dependency. Such files usually hold secrets, and uploads are not encrypted. So an upload has one only if it is named.
+ */
+export function isEnvFile(name: string): boolean {
+  const steps = name.toLowerCase().split('/')
+  const file = steps.at(-1) ?? ''
+  const isExample = /(?:^|[._-])(?:example|sample|template|dist)(?:[._-]|$)/.test(file)
+  return /^\.env(?:rc)?(?:[._~-]|$)|\.env~?$/.test(file) && !isExample && !steps.includes('node_modules')
+}
+
 /** The characters of a bundle's manifest, and of any other file that a node reads a server from. */
 export const serverFileLengthMax = 256 * 1024
 
@@ -14,6 +34,9 @@ export const isZip = (head: Uint8Array): boolean =>
 
 /** A virtual environment that was made with `--copies` has this as a file. In any other, it is a link to the system's. */
 export const shippedPython = '.venv/bin/python'
+
+export const hasShippedPython = (names: IteratorObject<string>): boolean =>
+  names.some((name) => `/${name}`.endsWith(`/${shippedPython}`))
 
 const scriptName = /\.(?:[cm]?[jt]s|py|rb|php|sh|jar|dll|wasm)$/
 

@@ -92,6 +92,8 @@ it('has a change for every key that needs no new process', () => {
     'volume.totalBytesMax',
     'package.installHosts',
     'package.timeoutMs',
+    'package.include',
+    'package.fingerprint',
   ])
 })
 

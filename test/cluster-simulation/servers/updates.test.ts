@@ -94,24 +94,42 @@ describe('sessions', () => {
     onThreeNodes(async ({ api, add, update, serverWhen, connect }) => {
       await add('kept', { isolation: 'session', placement: { replicas: 1 } })
       const old = await session(connect, 'kept')
-      await api('PATCH /servers/kept', { env: { A: '0' } })
-      await serverWhen('kept', ({ rollout }) => rollout.reason.includes('for sessions'))
+      expect((await update('kept', { env: { A: '0' } })).rollout.status).toBe('complete')
       await api('POST /servers/kept/rollback', {})
-      // The old process is current again, so nothing is left to wait for.
+      await serverWhen('kept', ({ version, updating }) => version === 3 && !updating)
+      // The old process is current again.
       expect((await update('kept', { domains: ['undone'] })).rollout.status).toBe('complete')
       expect(await old.pid()).toBe(old.first)
 
-      await api('PATCH /servers/kept', { env: { A: '1' } })
-      await serverWhen('kept', ({ rollout }) => rollout.reason.includes('for sessions'))
+      // The rollout does not wait for the session, which still has its process afterwards.
+      expect(await update('kept', { env: { A: '1' } })).toMatchObject({
+        rollout: { status: 'complete' },
+        updating: false,
+      })
       const fresh = await session(connect, 'kept')
       expect(await old.pid()).toBe(old.first)
       await old.end()
-      await serverWhen('kept', ({ rollout }) => rollout.status === 'complete')
       expect(await fresh.pid()).toBe(fresh.first)
 
       expect((await update('kept', { env: { A: '2' }, rollout: { drainMs: 300 } })).rollout.status).toBe('complete')
+      await serverWhen('kept', ({ replacements }) => replacements.length === 0)
       await expect(fresh.pid()).rejects.toThrow("lost this session's state")
       expect(await fresh.pid()).not.toBe(fresh.first)
+    }))
+
+  it('switch at once in a quick rollout, which leaves the settings as they are', () =>
+    onThreeNodes(async ({ api, add, serverWhen, connect }) => {
+      const rollout = { healthyMs: 86_400_000, drainMs: 86_400_000, onFailure: 'pause' }
+      await add('edited', { isolation: 'session', placement: { replicas: 1 }, rollout })
+      const old = await session(connect, 'edited')
+      await api('PATCH /servers/edited?quick=true', { env: { A: '1' } })
+      const updated = await serverWhen('edited', ({ version, updating }) => version === 2 && !updating)
+      expect(updated.definition.rollout).toEqual(rollout)
+      await expect(old.pid()).rejects.toThrow("lost this session's state")
+      expect(await old.pid()).not.toBe(old.first)
+
+      await api('PATCH /servers/edited?quick=true', { args: crashing })
+      expect((await serverWhen('edited', (view) => view.rollout.status === 'rolled-back')).version).toBe(2)
     }))
 
   it('outlive a rebalance and a drain, while new ones go to the replacement', () =>

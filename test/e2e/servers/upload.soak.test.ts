@@ -45,8 +45,7 @@ describe('an uploaded server', () => {
     await expect.poll(() => greeting('greeter'), { timeout: 20_000 }).toEqual(['hello', ...files])
 
     writeFileSync(path.join(directory, 'dist/main.mjs'), main('howdy'))
-    expect((await cli('update', ...upload)).stderr).toContain('--include dist')
-    expect(await cli('update', ...upload, '--include', 'dist')).toMatchObject({ code: 0 })
+    expect(await cli('update', ...upload)).toMatchObject({ code: 0 })
     expect(await greeting('greeter')).toEqual(['howdy', ...files])
     expect(await cli('rollback', 'greeter')).toMatchObject({ code: 0 })
     const [host] = await hostsOf(n1, 'greeter')
@@ -82,15 +81,13 @@ describe('an uploaded server', () => {
     await expect.poll(() => greeting('bundled'), { timeout: 20_000 }).toContain('hi')
   })
 
-  it('comes from a zip file of its folder, with a warning about a secret', async () => {
+  it('comes from a zip file of its folder, without its .env file', async () => {
     const files = { 'main.mjs': main('zipped'), '.env': 'A=1', 'node_modules/raw/server.mjs': library }
     const zip = zipOf(Object.entries(files).map(([name, text]) => ({ path: `greeter/${name}`, text })))
     const file = path.join(directoryWith({ 'greeter.zip': zip }), 'greeter.zip')
     const added = await cli('add', 'zipped', '--upload', file, '--', process.execPath, 'main.mjs')
-    expect(added).toMatchObject({ code: 0, stderr: expect.stringContaining('warning: the upload includes ".env"') })
-    await expect
-      .poll(() => greeting('zipped'), { timeout: 20_000 })
-      .toEqual(['zipped', '.env', 'main.mjs', 'node_modules'])
+    expect(added).toMatchObject({ code: 0, stderr: expect.stringContaining('warning: left out ".env"') })
+    await expect.poll(() => greeting('zipped'), { timeout: 20_000 }).toEqual(['zipped', 'main.mjs', 'node_modules'])
   })
 
   it('is refused for a link that leaves its directory, or without a command', async () => {

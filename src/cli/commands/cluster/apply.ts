@@ -79,7 +79,7 @@ async function apply(
   if (prune && given[0] === '-' && options.owner === undefined)
     throw new OperatingError('bad-request', 'stdin has no name that tells its objects from others; add --owner')
   const onlyCompares = options.dryRun === true || options.check === true
-  const { confirmPlan, Execution, Findings, makePlan, readDeclarations, readFiles, repositoryOf } =
+  const { confirmPlan, Execution, Findings, makePlan, readDeclarations, readFiles, repositoryOf, withFolders } =
     await import('../../apply/index.ts')
 
   const findings = new Findings()
@@ -89,9 +89,10 @@ async function apply(
     findings.throwIfAny()
     const repository = given[0] === '-' ? null : await repositoryOf(given[0] ?? '', terminal.env)
     const isOwnerGiven = options.owner !== undefined
+    const completed = await withDocuments(client, declared, (text) => findings.warn(text))
     plan = await makePlan(
       client,
-      await withDocuments(client, declared, (text) => findings.warn(text)),
+      await withFolders({ terminal, client, onlyCompares }, completed, findings),
       { owner, isOwnerGiven, repository, prune, takeOver, onlyCompares },
       findings,
     )

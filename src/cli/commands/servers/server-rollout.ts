@@ -126,7 +126,7 @@ export async function followRollout(invocation: ServerInvocation, started: Start
 }
 
 /** The client may have switched to a node that has not seen the change yet. */
-function isBehind({ rollout, version }: Server, started: Started): boolean {
+export function isBehind({ rollout, version }: Server, started: Started): boolean {
   return rollout.id === null ? (version ?? 0) < (started.version ?? 0) : rollout.id < started.rolloutId
 }
 

@@ -1,23 +1,16 @@
 /** The `--upload` option of `server add` and `server update`. */
-import { createReadStream } from 'node:fs'
-import { mkdtemp, rm, stat } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import path from 'node:path'
+import { stat } from 'node:fs/promises'
 import type { Command } from 'commander'
-import { serverUpload } from '../../../features/servers/packages/upload/operations.ts'
 import { serverShow } from '../../../features/servers/management/operations.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { installDefaultOf, losesInstallDefault } from '../../../model/server/project-command.ts'
 import { isCommand, uploadKeysOf } from '../../../model/server/server-defaults.ts'
-import { programsOf, uploadLimits } from '../../../model/server/upload.ts'
+import { isEnvFile, uploadLimits } from '../../../model/server/upload.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { withProgressLine } from '../../printers/progress-line.ts'
 import { say, warn } from '../../printers/terminal.ts'
 import { obstacleToFallback, sayDeclined } from './install-fallback.ts'
 import type { ServerInvocation } from './server.ts'
-import { percentages, transfer } from '../../transfer.ts'
-import { sizeText } from '../../../std/text/bytes.ts'
-import { counted } from '../../../std/text/plural.ts'
+import type { Source } from './upload-directory.ts'
 
 export type UploadOptions = {
   readonly upload?: string
@@ -32,7 +25,11 @@ export function takesUpload(command: Command): Command {
   const limit = `${uploadLimits.bytes / 2 ** 30} GiB`
   return command
     .option('--upload <path>', `directory, or tar or zip file, of at most ${limit}; the command runs in a copy of it`)
-    .option('--include <path>', 'path in that directory to upload although Git ignores it (repeatable)', collect)
+    .option(
+      '--include <path>',
+      'path in that directory to upload although Git ignores it, or it is a .env file; kept for later uploads (repeatable)',
+      collect,
+    )
     .option('--install', "install the upload's dependencies once, for all nodes (default for add with uv run)")
     .option('--no-install', 'run the upload as it is')
 }
@@ -61,18 +58,24 @@ export async function withUpload<Given extends Entry>(
     throw mistake(`--upload ${upload}: there is no such directory or file`)
   if (stats.isFile() && /\.(?:[cm]?[jt]s|py|rb|sh)$/.test(upload))
     throw mistake(`--upload takes a directory or an archive; for ${upload}, name the directory that holds it`)
-  if (stats.isFile() && include.length > 0) throw mistake('an archive is uploaded as it is; remove --include')
+  if (stats.isFile() && !include.every(isEnvFile))
+    throw mistake('an archive is uploaded as it is, apart from its .env files; remove --include, or name only those')
   const stored = verb === 'update' ? (await client.call(serverShow, { name })).definition : null
-  const entry = { ...stored, ...given }
-  if (!isCommand(entry))
+  const source = sourceOf(invocation, upload, given, stored)
+  if (!isCommand(source.entry))
     throw mistake(`--upload needs a command to run, as in: server ${verb} ${name} --upload ${upload} -- node main.js`)
-  const keys = packageOf(given)
-  const asked = keys['install'] ?? (stored ? (packageOf(stored)['install'] ?? false) : undefined)
-  const isDefault = asked === undefined && installDefaultOf(entry) === true
-  const source = { entry, installs: asked === true || isDefault }
-  const { digest, hasEnvironment } = await (stats.isFile() ? send : packAndSend)(invocation, upload, source)
-  const uploaded = { ...given, package: { ...keys, upload: digest } }
-  return isDefault && hasEnvironment ? declineInstall(invocation, uploaded, 'the upload has its own .venv') : uploaded
+  // A watch makes its own uploads.
+  if (invocation.options.watch) return given
+  const { uploadArchive, uploadDirectory } = await import('./send-upload.ts')
+  const { keys, hasEnvironment, warnings } = await (stats.isFile() ? uploadArchive : uploadDirectory)(
+    invocation,
+    source,
+  )
+  for (const warning of warnings) warn(invocation.terminal, warning)
+  const uploaded = { ...given, package: { ...packageOf(given), ...keys } }
+  return source.installsByDefault && hasEnvironment
+    ? declineInstall(invocation, uploaded, 'the upload has its own .venv')
+    : uploaded
 }
 
 /** A new server gets the default install only if the command can take it back. */
@@ -139,56 +142,25 @@ async function withInstall<Given extends Entry>(
   return { ...given, package: { ...packageOf(given), install } }
 }
 
-/** `installs`: the cluster will install the upload's dependencies. */
-type Source = { readonly entry: Entry; readonly installs: boolean }
-type Sent = { readonly digest: string; readonly hasEnvironment: boolean }
-
-/** The archive is a file, so that the client can send it again to another node. */
-async function packAndSend(invocation: ServerInvocation, directory: string, source: Source): Promise<Sent> {
-  const { terminal } = invocation
-  const { include = [] } = invocation.options as UploadOptions
-  const { packForUpload } = await import('./upload-directory.ts')
-  const folder = await mkdtemp(path.join(tmpdir(), 'quorate-upload-'))
-  const file = path.join(folder, 'package.tar.gz')
-  try {
-    await packForUpload(terminal, { directory, include, ...source }, file).catch((cause: unknown) => {
-      if (cause instanceof OperatingError) throw cause
-      if (terminal.interrupted.aborted) throw new OperatingError('cancelled', 'interrupted')
-      throw new OperatingError('bad-request', `cannot pack ${directory}`, { cause })
-    })
-    return await send(invocation, file, source)
-  } finally {
-    await rm(folder, { recursive: true, force: true })
+/** `--include` replaces the paths that the entry has. */
+export function sourceOf(
+  { options }: ServerInvocation,
+  directory: string,
+  given: Entry,
+  stored: Entry | null,
+): Source & { readonly installsByDefault: boolean } {
+  const entry = { ...stored, ...given }
+  const keys = { ...(stored && { install: false, ...packageOf(stored) }), ...packageOf(given) } as Entry
+  const installsByDefault = keys['install'] === undefined && installDefaultOf(entry) === true
+  const { include } = options as UploadOptions
+  return {
+    directory,
+    entry,
+    include: include ?? [keys['include'] ?? []].flat().map(String),
+    includeOption: include === undefined && keys['include'] ? 'package.include' : '--include',
+    installs: keys['install'] === true || installsByDefault,
+    installsByDefault,
   }
-}
-
-async function send({ terminal, client }: ServerInvocation, file: string, { entry, installs }: Source): Promise<Sent> {
-  const { size } = await stat(file)
-  const {
-    digest,
-    bytes,
-    files,
-    warnings,
-    hasEnvironment = false,
-  } = await withProgressLine(terminal, (show) => {
-    async function* read(): AsyncGenerator<Uint8Array> {
-      const report = percentages('uploading', size, show)
-      let sent = 0
-      for await (const part of createReadStream(file) as AsyncIterable<Buffer>) {
-        yield part
-        report((sent += part.length))
-      }
-      show('the nodes are checking and storing the upload')
-    }
-    return client.call(
-      serverUpload,
-      { archive: { [Symbol.asyncIterator]: read }, program: programsOf(entry), ...(installs && { install: true }) },
-      transfer,
-    )
-  })
-  say(terminal, `uploaded ${counted(files, 'file')} (${sizeText(bytes)}) as ${digest.slice(0, 12)}`)
-  for (const warning of warnings) warn(terminal, warning)
-  return { digest, hasEnvironment }
 }
 
 const mistake = (message: string): OperatingError => new OperatingError('bad-request', message)

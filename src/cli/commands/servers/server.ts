@@ -110,6 +110,12 @@ export function addServer(program: Command, context: CommandContext): void {
     .option('--dry-run', 'show what would change, and change nothing')
     .option('--force', 'replace all replicas at once, with no health check and no rollback')
     .option(...consentOption)
+    .addOption(
+      new Option(
+        '--watch',
+        "with --upload: deploy each change until interrupted, and print the server's stderr",
+      ).conflicts(['dryRun', 'force', 'wait']),
+    )
   waits(takesAllowances(verb('allow <name>', "add hosts or paths to a registered server's sandbox", allow)))
   waits(verb('enable <name>', 'start a disabled server', enable))
   verb('disable <name>', 'stop a server on all nodes and keep its definition', disable)
@@ -153,6 +159,7 @@ type Options = NodeOptions &
         | 'dryRun'
         | 'force'
         | 'rolling'
+        | 'watch'
         | 'stateless'
         | 'stateful',
         boolean
@@ -203,8 +210,9 @@ async function add(invocation: ServerInvocation): Promise<void> {
   await awaitStart({ ...invocation, newEntry: input }, 'registered', added)
 }
 
-async function update(invocation: ServerInvocation): Promise<void> {
-  const { terminal, client, options, report, name } = invocation
+/** The request that the flags of `server update` stand for. */
+async function changeOf(invocation: ServerInvocation): Promise<{ readonly name: string }> {
+  const { options, name } = invocation
   const { dryRun, force } = options
   const input = await withAnswer(
     invocation,
@@ -214,7 +222,13 @@ async function update(invocation: ServerInvocation): Promise<void> {
   const unpackaged = await packageWithCommand(invocation, input)
   await noteReplacedEnvironment(invocation, input)
   const flags = { dryRun, force, ...namedHostsFlag(input) }
-  const change = { ...input, ...isolation, ...unpackaged, name, ...flags }
+  return { ...input, ...isolation, ...unpackaged, name, ...flags }
+}
+
+async function update(invocation: ServerInvocation): Promise<void> {
+  const { terminal, client, options, report, name } = invocation
+  if (options.watch) return (await import('./server-watch.ts')).watchUpload(invocation, changeOf)
+  const change = await changeOf(invocation)
   await confirmLosses(invocation, () => client.call(serverUpdate, { ...change, dryRun: true }))
   const changed = await client.call(serverUpdate, change)
   const { plan, rolloutId = null, version } = changed

@@ -1,40 +1,67 @@
-/** Packs a directory for `--upload`, and refuses one that certainly would not work on a node. */
+/** Lists and packs a directory for an upload, and refuses one that certainly would not work on a node. */
 import fs from 'node:fs'
 import path from 'node:path'
 import { pipeline } from 'node:stream/promises'
-import { packTree, scanDirectory } from '../../../features/servers/packages/archive.ts'
+import { packTree, scanDirectory, type ArchiveOptions } from '../../../features/servers/packages/archive.ts'
 import type { PackageTree } from '../../../features/servers/packages/core/tree.ts'
+import { contentHashOf } from '../../../features/servers/packages/upload/content-hash.ts'
 import { IgnoreRules } from '../../../features/servers/packages/upload/ignore-rules.ts'
-import { namesOf } from '../../../features/servers/packages/upload/review.ts'
+import { envFilesLeftOut, namesOf } from '../../../features/servers/packages/upload/review.ts'
 import { parentOf, quotedPath } from '../../../features/servers/volumes/core/image.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { readProjectCommand } from '../../../model/server/project-command.ts'
-import { programsOf, relativeWords, uploadLimits } from '../../../model/server/upload.ts'
+import { isClutter, isEnvFile, programsOf, relativeWords, uploadLimits } from '../../../model/server/upload.ts'
 import { realClock } from '../../../std/clock.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { withProgressLine } from '../../printers/progress-line.ts'
-import { say, shellWord, warn, type Terminal } from '../../printers/terminal.ts'
+import { shellWord, type Terminal } from '../../printers/terminal.ts'
 import { percentages } from '../../transfer.ts'
 import { hasExecuteBits } from '../../../std/os/platform.ts'
 
 type Entry = Readonly<Record<string, unknown>>
-type Source = {
+export type Source = {
   readonly directory: string
   readonly include: readonly string[]
+  /** How the user names an included path, for messages. Default: `--include`. */
+  readonly includeOption?: '--include' | 'package.include'
   readonly entry: Entry
+  /** The cluster will install the upload's dependencies. */
   readonly installs?: boolean
 }
 
-export async function packForUpload(terminal: Terminal, source: Source, file: string): Promise<void> {
-  const { directory } = source
-  const options = { clock: realClock, signal: terminal.interrupted, limits: uploadLimits }
-  const included = source.include.map((each) => includedPath(directory, each))
+/** What an upload of a directory would contain. `notes` say what it leaves out. */
+export type Scanned = {
+  readonly source: Source
+  readonly tree: PackageTree
+  readonly notes: readonly string[]
+  readonly warnings: readonly string[]
+}
+
+const optionsOf = (signal: AbortSignal): ArchiveOptions => ({ clock: realClock, signal, limits: uploadLimits })
+
+/** `onDirectory` is told of each directory below the top that the upload contains, before it is read. */
+export async function scanForUpload(
+  source: Source,
+  signal: AbortSignal,
+  onDirectory?: (name: string) => void,
+): Promise<Scanned> {
+  const { directory, includeOption } = source
+  const included = source.include.map((each) => includedPath(source, each))
   const rules = new IgnoreRules(directory, included)
   const outside: string[] = []
-  const isInstalledHere = (name: string): boolean => !included.includes(name) && isReplacedByInstall(source, name)
+  const envFiles: string[] = []
+  function leaveOut(name: string, isDirectory: boolean): boolean {
+    if (isClutter(name) || rules.leavesOut(name, isDirectory)) return true
+    if (!included.includes(name)) {
+      if (!isDirectory && isEnvFile(name)) return envFiles.push(name) > 0
+      if (isDirectory && isReplacedByInstall(source, name)) return true
+    }
+    if (isDirectory) onDirectory?.(name)
+    return false
+  }
   const tree = await scanDirectory(directory, {
-    ...options,
-    leaveOut: (name, isDirectory) => rules.leavesOut(name, isDirectory) || (isDirectory && isInstalledHere(name)),
+    ...optionsOf(signal),
+    leaveOut,
     onOutsideLink: (name, target) => outside.push(`${quotedPath(name)} -> ${quotedPath(target)}`),
   }).catch((error: unknown) => {
     if (!(error instanceof OperatingError) || error.code !== 'too-large') throw error
@@ -45,13 +72,22 @@ export async function packForUpload(terminal: Terminal, source: Source, file: st
       'bad-request',
       `a link that leaves ${directory} would not work on the nodes: ${namesOf(outside)}; replace it with a copy ("npm install --install-links" does that for local dependencies), or list it in .gitignore`,
     )
-  checkNamedFiles(terminal, source, tree, rules.ignored)
-  if (!hasExecuteBits()) markPrograms(terminal, source, tree)
-  if (rules.ignored.length > 0)
-    say(terminal, `left out by Git's ignore rules: ${namesOf(rules.ignored.map(quotedPath))}`)
+  const warnings = [
+    ...checkNamedFiles(source, tree, rules.ignored, envFiles),
+    ...(hasExecuteBits() ? [] : markPrograms(source, tree)),
+  ]
+  const ignored =
+    rules.ignored.length > 0 ? [`left out by Git's ignore rules: ${namesOf(rules.ignored.map(quotedPath))}`] : []
+  return { source, tree, notes: [...ignored, ...envFilesLeftOut(envFiles, includeOption)], warnings }
+}
+
+export const contentHashOfScan = ({ source, tree }: Scanned, signal: AbortSignal): Promise<string> =>
+  contentHashOf(source.directory, tree, optionsOf(signal))
+
+export async function packForUpload(terminal: Terminal, { source, tree }: Scanned, file: string): Promise<void> {
   await withProgressLine(terminal, (show) => {
-    const onProgress = percentages('packing', tree.bytes, show)
-    return pipeline(packTree(directory, tree, { ...options, onProgress }), fs.createWriteStream(file, { mode: 0o600 }))
+    const options = { ...optionsOf(terminal.interrupted), onProgress: percentages('packing', tree.bytes, show) }
+    return pipeline(packTree(source.directory, tree, options), fs.createWriteStream(file, { mode: 0o600 }))
   })
 }
 
@@ -66,9 +102,10 @@ function isReplacedByInstall({ directory, entry, installs }: Source, name: strin
 
 /**
  * Sets the modes of the files on a system without execute bits. A file is made executable if it is the entry's command,
- * or if it starts like a script or a Linux binary.
+ * or if it starts like a script or a Linux binary. Returns warnings.
  */
-function markPrograms(terminal: Terminal, { directory, entry }: Source, tree: PackageTree): void {
+function markPrograms({ directory, entry }: Source, tree: PackageTree): string[] {
+  const warnings: string[] = []
   const cwd = typeof entry['cwd'] === 'string' ? entry['cwd'] : '.'
   const given = String(entry['command'])
   if (given.includes('\\'))
@@ -84,8 +121,9 @@ function markPrograms(terminal: Terminal, { directory, entry }: Source, tree: Pa
     if (!/^#![^\n]*\r\n/.test(head)) continue
     const text = `${quotedPath(name)} has the line ends of Windows (CRLF), with which the nodes cannot run it; save it with LF`
     if (name === command) throw new OperatingError('bad-request', text)
-    if (named.includes(name) && name.endsWith('.sh')) warn(terminal, text)
+    if (named.includes(name) && name.endsWith('.sh')) warnings.push(text)
   }
+  return warnings
 }
 
 function headOf(file: string): string {
@@ -104,18 +142,28 @@ function pathIn(directory: string, given: string): string | null {
   return /^\.\.(?:\/|$)/.test(relative) || path.isAbsolute(relative) ? null : relative
 }
 
-function includedPath(directory: string, given: string): string {
+/** The path from the top of the upload, with `/`. It is empty for the top itself. */
+export function includedPath({ directory, includeOption = '--include' }: Source, given: string): string {
   const relative = pathIn(directory, given)
   if (relative !== null && fs.existsSync(path.join(directory, relative))) return relative
-  throw new OperatingError('bad-request', `--include ${given}: there is no such path inside ${directory}`)
+  throw new OperatingError(
+    'bad-request',
+    `${includeOption} ${given}: there is no such path inside ${directory}; build it first, or change ${includeOption}`,
+  )
 }
 
 /**
- * Checks that Git ignores no file that the command needs. An ignored program or lock file is an error. Any other
- * file only gets a warning, because the server may create it.
+ * Checks that the upload leaves out no file that the command needs. An ignored program or lock file is an error. For
+ * any other file it returns a warning, because the server may create it.
  */
-function checkNamedFiles(terminal: Terminal, source: Source, tree: PackageTree, ignored: readonly string[]): void {
-  const { directory, entry } = source
+function checkNamedFiles(
+  source: Source,
+  tree: PackageTree,
+  ignored: readonly string[],
+  envFiles: readonly string[],
+): string[] {
+  const { directory, entry, includeOption = '--include' } = source
+  const warnings: string[] = []
   const cwd = typeof entry['cwd'] === 'string' ? entry['cwd'] : '.'
   const words = [entry['command'], ...(Array.isArray(entry['args']) ? (entry['args'] as unknown[]) : [])]
   const programs = [
@@ -131,16 +179,22 @@ function checkNamedFiles(terminal: Terminal, source: Source, tree: PackageTree, 
     seen.add(name)
     const place = tree.resolve(name) ?? name
     const cause = ignored.find((each) => each === place || (each.endsWith('/') && `${place}/`.startsWith(each)))
-    if (cause === undefined) continue
-    const text = `the command needs ${quotedPath(name)}, which Git ignores; to upload it, add: --include ${shellWord(cause.replace(/\/$/, ''))}`
+    if (cause === undefined && !envFiles.includes(place)) continue
+    const wanted = cause === undefined || isEnvFile(place) ? place : cause.replace(/\/$/, '')
+    const step =
+      includeOption === '--include'
+        ? `add: --include ${shellWord(wanted)}`
+        : `list ${quotedPath(wanted)} in ${includeOption}`
+    const text = `the command needs ${quotedPath(name)}, which ${cause === undefined ? 'may hold secrets' : 'Git ignores'}; to upload it, ${step}`
     if (programs.includes(word)) throw new OperatingError('bad-request', text)
-    warn(terminal, text)
+    warnings.push(text)
   }
   for (const word of words.slice(1)) {
     const name = typeof word === 'string' && path.isAbsolute(word) ? pathIn(directory, word) : null
     if (name)
-      warn(terminal, `${String(word)} is a path on this machine; to use the uploaded copy, write ${shellWord(name)}`)
+      warnings.push(`${String(word)} is a path on this machine; to use the uploaded copy, write ${shellWord(name)}`)
   }
+  return warnings
 }
 
 /** The lock file without which `uv run --locked` and `uv run --frozen` do not start. */

@@ -2,6 +2,7 @@
  * A server's entry names an uploaded package by its digest, and anyone with `read` can learn a digest. That must not be
  * enough to run, and so to read, somebody else's files. This file tells whether a caller has sent the upload itself.
  */
+import { pendingUpload } from '../../../model/server/upload.ts'
 import { isObject } from '../../../std/is-object.ts'
 import type { Registry } from '../../servers/registry/registry.ts'
 import { historyOf } from '../../servers/registry/state/versions.ts'
@@ -17,6 +18,7 @@ export function uploadOf({ package: settings }: Entry): string | undefined {
  * a server.
  */
 export function isUploadOf({ packages, entries, state }: Registry, digest: string, caller: string | null): boolean {
+  if (digest === pendingUpload) return true
   const senders = packages?.tables.uploads.get(digest)?.by
   if (senders !== undefined) return Boolean(caller) && senders.includes(caller ?? '')
   const isFirstUser = [...entries.values()].flatMap(({ name, source, policy }) => {

@@ -157,13 +157,14 @@ export class Diagnostics {
   #replacement(server: ServerName): Replacement {
     const replica = this.#options.upstreams.get(server)
     if (replica === undefined) return { state: 'none', failure: null }
-    const { trial, lastFailure: failure, draining } = replica.state
+    const { trial, lastFailure: failure, draining, isMovingUsers } = replica.state
     const settled = draining.length > 0 ? 'draining' : 'none'
     // Read late, because a process's last lines may arrive after its exit.
     const lines = failure?.instance.traffic.stderr?.after(0) ?? []
     const { active, waiting } = replica.mover.progress
     const isAllDue = trial?.failure === null && trial.keepsProcess !== true
     return {
+      isMovingUsers,
       users: { active, due: isAllDue ? active : waiting },
       state: trial === null ? settled : trial.failure === null ? 'starting' : 'failed',
       failure: failure && {

@@ -243,7 +243,7 @@ export const serverUpdate = defineOperation({
   method: 'PATCH',
   workMs: documentWorkMs,
   path: '/v1/servers/{name}',
-  query: ['dryRun', 'force', 'ifRevision', 'allowNamedHosts'],
+  query: ['dryRun', 'force', 'quick', 'ifRevision', 'allowNamedHosts'],
   audit: marksDryRun,
   input: () =>
     z.looseObject({
@@ -252,6 +252,10 @@ export const serverUpdate = defineOperation({
       dryRun,
       ifRevision,
       force: z.boolean().optional().describe('Replace all replicas at once, with no health gate and no rollback.'),
+      quick: z
+        .boolean()
+        .optional()
+        .describe('Roll out without `healthyMs` and `drainMs`, and roll back after a failure. Needs feature level 13.'),
       allowNamedHosts: z
         .boolean()
         .optional()

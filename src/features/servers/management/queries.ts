@@ -30,7 +30,6 @@ import {
   unknownFallbacks,
 } from './warnings.ts'
 import { hasDocument } from '../../../model/server/http-api.ts'
-import { sharingOf } from '../../../model/server/sharing.ts'
 
 /** Answers questions about servers from this node's state, with diagnostics from the nodes that run them. */
 export class ServerQueries {
@@ -134,8 +133,9 @@ export class ServerQueries {
     const record = this.#parts.volumes.get(name)
     const rollout = withReplacements(entry, replacements, () => view.rollout.unconfirmed ?? [])
     // Users stay on a replaced process only until their new one is ready. Sessions may stay for long.
-    const busyStates = entry && sharingOf(entry.policy).keepsUserState ? ['starting', 'draining'] : ['starting']
-    const isReplacing = [...replacements.values()].some(({ state }) => busyStates.includes(state))
+    const isReplacing = [...replacements.values()].some(
+      ({ state, isMovingUsers }) => state === 'starting' || isMovingUsers === true,
+    )
     const updating =
       restarting.length > 0 || isRecovering || isReplacing || rollout.status === 'running' || packaged.isInstalling
     return {

@@ -7,6 +7,7 @@ import type { NodeId } from '../../../model/ids.ts'
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import { keptFilesPrefix, unseenFilesPrefix } from '../../../model/server/package.ts'
 import type { ServerPolicy } from '../../../model/server/server-policy.ts'
+import { pendingUpload } from '../../../model/server/upload.ts'
 import { hasUserVolumes, unusedFilesText } from '../../../model/server/volume.ts'
 import type { Rpc } from '../../../net/peers/rpc.ts'
 import { termsOf } from '../packages/core/layout.ts'
@@ -70,6 +71,7 @@ export async function lostFileWarnings(
   const { name: server, package: code } = after
   if (!before.package || !before.volume || !after.volume || hasUserVolumes(before) !== hasUserVolumes(after)) return []
   if (keepsProcesses && after.volume.bytesMax >= before.volume.bytesMax) return []
+  if (code?.upload === pendingUpload) return []
   const next = { hasPackage: Boolean(code), upload: code?.upload ?? null, installs: code?.install === true }
   const query = { server, ...next, terms: termsOf(after, featureLevel) }
   const lost = await rpc.request(node, readFilesLostBy, query, { timeoutMs: forecastTimeoutMs }).catch(asNull)

@@ -68,7 +68,7 @@ export type PackOptions = ArchiveOptions & {
 /** The compressor always gets pieces of this size, so its output cannot depend on how files were read. */
 const pieceBytes = 256 * 1024
 
-const placeOf = (directory: string, relative: string): string | Buffer => systemName(`${directory}/${relative}`)
+export const placeOf = (directory: string, relative: string): string | Buffer => systemName(`${directory}/${relative}`)
 
 export async function* packDirectory(
   directory: string,

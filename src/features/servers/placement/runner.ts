@@ -189,14 +189,14 @@ export class Runner {
     if (gate === null && this.#isOutOfBounds(spec) && replica.state.trial !== null) replica.command({ kind: 'hold' })
     replica.command({ kind: 'run', spec, gate, idleMs })
     if (!hasTurn || replica.state.postponed !== null) return
-    const { trial, current, draining } = replica.state
+    const { trial, current, isMovingUsers } = replica.state
     // A node that is shutting down starts nothing, and so has tested nothing.
     if (trial === null && current === null) return
     // A failure after the canary phase ends a rollout that has replaced a working replica.
     const wasWorking = rollout?.steps.find(({ node }) => node === this.#options.node)?.replaces === 'ready'
     if (turn === 'next' && wasWorking && current?.phase === 'failed' && !keepsProcess(entry, current.spec))
       this.#reportStep(entry, 'failed', current.reason)
-    else if (trial === null) this.#reportStep(entry, draining.length > 0 ? 'draining' : 'done')
+    else if (trial === null) this.#reportStep(entry, isMovingUsers ? 'draining' : 'done')
     else if (trial.failure !== null) this.#reportStep(entry, 'failed', trial.failure)
   }
 
@@ -220,6 +220,7 @@ export class Runner {
     const { name, source, rollout } = entry
     const { healthyMs } = rolloutSettingsOf(spec.server)
     if (source === 'mounted') return null
+    if (turn === 'trial' && rollout?.isQuick) return { healthyMs: 0, rollout: rollout.id, endsSessions: true }
     if (turn === 'trial') return { healthyMs: keepsProcess(entry, spec) ? 0 : healthyMs, rollout: rollout?.id ?? null }
     const running = upstreams.get(name)?.state.current
     if (!running?.isReady) return null

@@ -87,7 +87,7 @@ export class RegistryChanges {
    */
   async update(
     name: string,
-    { disabled, force = false, ifRevision, allowNamedHosts, ...patch }: Patch,
+    { disabled, force = false, quick, ifRevision, allowNamedHosts, ...patch }: Patch,
     write: Write,
   ): Promise<Changed> {
     const { state } = this.#registry
@@ -104,7 +104,13 @@ export class RegistryChanges {
     }
     await state.barrier(timeoutMs)
     return untilCurrent(name, async () => {
-      const revision = await this.#revisions.patched(name, patch, { disabled, force, ifRevision, allowNamedHosts })
+      const revision = await this.#revisions.patched(name, patch, {
+        disabled,
+        force,
+        quick,
+        ifRevision,
+        allowNamedHosts,
+      })
       return revision.server.package ? this.#commitWithPackage(revision, force, write) : this.#commit(revision, write)
     })
   }
@@ -137,19 +143,23 @@ export class RegistryChanges {
   /** Validates an update as `update` does, and commits nothing. */
   async preview(
     name: string,
-    { disabled, force = false, ifRevision, allowNamedHosts, ...patch }: Patch,
+    { disabled, force = false, quick, ifRevision, allowNamedHosts, ...patch }: Patch,
     write: Write,
   ): Promise<Revision> {
     checkInput(patch)
     await this.#registry.state.barrier(write.timeoutMs)
-    const revision = await this.#revisions.patched(name, patch, { disabled, force, ifRevision, allowNamedHosts })
+    const revision = await this.#revisions.patched(name, patch, { disabled, force, quick, ifRevision, allowNamedHosts })
     return this.#previewed(revision, write)
   }
 
   /** Validates a new server as `add` does, and commits nothing. */
   async previewAddition(name: string, entry: Entry, { request }: Write): Promise<readonly string[]> {
     const { warnings, server, written } = await this.#revisions.prepare(name, entry)
-    await referenceFor(this.#registry, server, { resolvesAgain: false, newRequest: newRequest(this.#registry) })
+    await referenceFor(this.#registry, server, {
+      resolvesAgain: false,
+      newRequest: newRequest(this.#registry),
+      isDryRun: true,
+    })
     await this.#authority?.authorize({ server, written }, request)
     return warnings
   }
@@ -304,7 +314,7 @@ export class RegistryChanges {
     const { disabled } = revision
     await this.#authority?.authorize(revision, request)
     if (disabled !== null) await this.#authority?.authorizeSwitch(name, disabled, request)
-    const facts = { resolvesAgain: false, newRequest: newRequest(this.#registry) }
+    const facts = { resolvesAgain: false, newRequest: newRequest(this.#registry), isDryRun: true }
     const kept = keptReference(this.#registry, revision)
     const reference = kept ?? (await referenceFor(this.#registry, revision.server, facts))
     const mayMove =
@@ -373,14 +383,14 @@ export class RegistryChanges {
   /** Null if another change got in between. */
   async #commit(revision: Revision, { timeoutMs, request }: Write): Promise<Changed | null> {
     const { state } = this.#registry
-    const { entry, registration, disabled, isGated } = revision
+    const { entry, registration, disabled, isGated, isQuick } = revision
     const approve = await this.#authority?.authorize(revision, request)
     if (disabled !== null) await (await this.#authority?.authorizeSwitch(entry.name, disabled, request))?.()
     const warnings = [...revision.warnings, ...((await this.#foresee?.(revision)) ?? [])]
     const lastRun = await this.#lastRun(revision, request)
     await revision.document?.store()
     await approve?.()
-    const update = { name: entry.name, registration, disabled, revision: entry.revision }
+    const update = { name: entry.name, registration, disabled, revision: entry.revision, ...(isQuick && { isQuick }) }
     const change = { ...update, by: callerKeys.author(request), isGated, ...this.#fallbacks.outcomeOf(entry) }
     const result = await (lastRun === undefined
       ? state.propose('change', change, { timeoutMs })

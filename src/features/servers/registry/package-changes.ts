@@ -6,6 +6,7 @@
 import { passwordsInCommand, secretsInCommand } from '../../../model/secrets.ts'
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import { hasExactVersions, readLauncherCommand } from '../../../model/server/launcher-command.ts'
+import { pendingUpload } from '../../../model/server/upload.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { runsAlike } from '../../../replica/spec.ts'
 import { sha256Hex } from '../../../std/hash.ts'
@@ -40,11 +41,12 @@ export function isFloating({ link, package: settings }: ConfiguredServer): boole
 export async function referenceFor(
   { packages, state }: Registry,
   { name, package: settings }: ConfiguredServer,
-  facts: { readonly resolvesAgain: boolean; readonly newRequest: string },
+  facts: { readonly resolvesAgain: boolean; readonly newRequest: string; readonly isDryRun?: boolean },
 ): Promise<PackageReference | undefined> {
   if (!settings || packages === undefined) return undefined
   const { upload } = settings
-  if (upload !== undefined && !packages.tables.uploads.has(upload)) {
+  const isPending = facts.isDryRun === true && upload === pendingUpload
+  if (upload !== undefined && !isPending && !packages.tables.uploads.has(upload)) {
     await packages.barrier()
     if (!packages.tables.uploads.has(upload))
       throw new OperatingError('bad-request', `package.upload: ${missingUpload(upload)}`)

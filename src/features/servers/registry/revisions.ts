@@ -1,3 +1,4 @@
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import { boundToNode, hostFolderNote } from '../../../model/server/host-folders.ts'
 import { levelNeededBy } from '../../../model/server/key-levels.ts'
@@ -54,15 +55,16 @@ export class Revisions {
    */
   async prepare(
     name: string,
-    { disabled, package: packaged, api, ...rest }: Entry,
+    { disabled, ...given }: Entry,
     earlierDigest?: string | null,
     accepted: Entry = {},
   ): Promise<Prepared> {
     // `package: false`, `package.install: false` and `api: false` only decline a default, and are not stored.
-    const switches = Object.entries({ package: withoutDeclinedInstall(packaged), api }).filter(
-      ([, value]) => (value ?? false) !== false,
+    // The keys keep their order, because an entry in another order would be a new version.
+    const keys = Object.entries({ ...given, package: withoutDeclinedInstall(given['package']) })
+    const entry = Object.fromEntries(
+      keys.filter(([key, value]) => !['package', 'api'].includes(key) || (value ?? false) !== false),
     )
-    const entry = { ...rest, ...Object.fromEntries(switches) }
     let checked = checkEntry(name, entry, this.#registry)
     requireSendableHeaders(checked.server)
     // The URLs as they are written, so a variable's value is not in them.
@@ -83,6 +85,7 @@ export class Revisions {
   }
 
   async patched(name: string, given: Entry, flags: Flags): Promise<Revision> {
+    if (flags.quick === true) await this.#registry.state.requireLevel(levelOf.quickRollouts, 'a quick rollout')
     const entry = this.registered(name, flags.ifRevision)
     const patch = spreadsUsers(entry.policy) ? withoutSpread(given) : given
     const notes = patch === given ? [] : [endOfSpread]
@@ -100,7 +103,7 @@ export class Revisions {
     const revision = await this.revise(entry, edit, flags)
     const redirected = redirectedCredentials(revision.stored, revision.written, patch)
     const warnings = [...revision.warnings, ...notes]
-    if (redirected.length === 0) return { ...revision, patch, warnings }
+    if (redirected.length === 0) return { ...revision, patch, warnings, ...(flags.quick && { isQuick: true }) }
     throw new OperatingError(
       'bad-request',
       `${redirected.join(', ')}: stored credentials are not sent to a new origin or issuer${revision.server.api ? ', or to other paths of an API' : ''}; repeat each value in this update, or set it to null`,
@@ -165,7 +168,9 @@ export class Revisions {
 
 export type Entry = Readonly<Record<string, unknown>>
 export type Condition = { readonly ifRevision?: number | undefined }
-export type Flags = Condition & { readonly [Flag in 'disabled' | 'force' | 'allowNamedHosts']?: boolean | undefined }
+export type Flags = Condition & {
+  readonly [Flag in 'disabled' | 'force' | 'quick' | 'allowNamedHosts']?: boolean | undefined
+}
 
 /** A validated next version of `entry`. `stored` and `written` are the definitions before and after. */
 export type Revision = Omit<Prepared, 'disabled'> &
@@ -173,6 +178,7 @@ export type Revision = Omit<Prepared, 'disabled'> &
     readonly entry: RegistryEntry
     readonly stored: Entry
     readonly patch?: Entry
+    readonly isQuick?: true
     /** Null leaves the server as it is. */
     readonly disabled: boolean | null
     readonly isDisabled: boolean

@@ -53,7 +53,7 @@ export class RolloutController {
       if (leftMs > 0) recheckInMs = Math.min(recheckInMs, leftMs)
       return decide(rollout, {
         ...placed,
-        settings: rolloutSettingsOf(entry.policy),
+        settings: { ...rolloutSettingsOf(entry.policy), ...(rollout.isQuick && { onFailure: 'rollback' }) },
         stopsFirst: stopsFirst(entry),
         isStalled: leftMs <= 0,
       })

@@ -1,6 +1,4 @@
 /** How the API shows the progress of a server's latest rollout, and why it waits or has failed. */
-import { rolloutSettingsOf } from '../../../model/server/rollout-settings.ts'
-import { sharingOf } from '../../../model/server/sharing.ts'
 import { awaitsTurn } from '../registry/during-update.ts'
 import type { RegistryEntry } from '../registry/registry.ts'
 import { isVerified, type Rollout, type RolloutFailure } from '../registry/core/rollout.ts'
@@ -31,6 +29,8 @@ export function rolloutViewOf(
 /** What a node says about the replacement of its own process. */
 export type Replacement = {
   readonly state: 'none' | 'starting' | 'draining' | 'failed'
+  /** Whether a replaced process still takes more than the calls of its sessions. A node of 0.12.0 does not say. */
+  readonly isMovingUsers?: boolean
   /** Its active users, and how many of them are about to get a new process. */
   readonly users?: { readonly active: number; readonly due: number }
   /** The latest failure, even if the replacement has since been given up. */
@@ -60,7 +60,7 @@ export function withReplacements(
   if (entry !== undefined && isReplacedByNodes(entry) && view.status !== 'running') {
     const [failed] = nodesIn('failed')
     const starting = nodesIn('starting')
-    const draining = nodesIn('draining')
+    const draining = nodesIn('draining').filter((node) => replacements.get(node)?.isMovingUsers !== false)
     const reason = replacements.get(failed ?? '')?.failure?.reason
     if (failed !== undefined && reason !== undefined) {
       const text = `${failureText({ node: failed, reason })}; the previous definition is still serving`
@@ -70,7 +70,7 @@ export function withReplacements(
       return {
         ...noRollout,
         status: 'running',
-        reason: progressText(starting, draining, entry) + usersText(entry, replacements),
+        reason: progressText(starting, draining) + usersText(entry, replacements),
       }
   }
   const reason = view.status === 'running' ? view.reason + usersText(entry, replacements) : view.reason
@@ -98,7 +98,7 @@ const noRollout: RolloutView = { status: 'none', reason: '', id: null, version: 
 function waitText({ steps, targets, isPlaced }: Rollout, entry: RegistryEntry): string {
   if (entry.update?.next.package?.stored === null) return 'waiting for its package to be installed'
   const nodesIn = (state: string): string[] => steps.filter((step) => step.state === state).map(({ node }) => node)
-  const text = progressText(nodesIn('starting'), nodesIn('draining'), entry)
+  const text = progressText(nodesIn('starting'), nodesIn('draining'))
   if (steps.length === 0 && entry.update?.next.package) return 'waiting for its nodes to get its package'
   if (text !== '') return text
   if (isPlaced) return 'waiting for the old replicas to stop'
@@ -106,12 +106,9 @@ function waitText({ steps, targets, isPlaced }: Rollout, entry: RegistryEntry): 
   return targets.length > 0 && targets.every(isUpdated) ? 'finishing' : 'choosing nodes'
 }
 
-function progressText(starting: readonly string[], draining: readonly string[], { policy }: RegistryEntry): string {
+function progressText(starting: readonly string[], draining: readonly string[]): string {
   if (starting.length > 0) return `waiting for the new process on ${listed(starting)} to be healthy`
-  const seconds = rolloutSettingsOf(policy).drainMs / 1000
-  if (draining.length > 0 && sharingOf(policy).keepsUserState)
-    return `starting the users' new processes on ${listed(draining)}`
-  return draining.length === 0 ? '' : `waiting up to ${seconds} s for sessions on ${listed(draining)} to end`
+  return draining.length === 0 ? '' : `starting the users' new processes on ${listed(draining)}`
 }
 
 /** Empty while no user waits for a new process. */

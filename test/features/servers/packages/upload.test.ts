@@ -25,6 +25,13 @@ describe('receiving an archive', () => {
   const main = { path: 'main.js', text: 'main', mode: 0o100644 }
   const link = (name: string, text: string) => ({ path: name, text, mode: 0o120777 })
 
+  it('leaves out the .env files that the request does not name, and says so', async () => {
+    const archive = zipOf(['main.js', '.env', '.env.example', 'a/.env.test'].map((name) => ({ path: name, text: 'x' })))
+    const { files, warnings } = await receive(archive, { include: ['a/.env.test'] })
+    expect(Object.keys(files).toSorted()).toEqual(['.env.example', 'a/.env.test', 'main.js'])
+    expect(warnings[0]).toMatch(/^left out ".env", because/)
+  })
+
   it.each([
     ['files', ['a', 'b', 'c', 'd']],
     ['directories that only its paths name', ['a/b/c/d']],

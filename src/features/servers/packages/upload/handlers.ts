@@ -2,8 +2,10 @@
 import { randomUUID } from 'node:crypto'
 import path from 'node:path'
 import type { BlobStore } from '../../../../blobs/store.ts'
+import { levelOf } from '../../../../model/cluster/feature-level.ts'
 import { callerKeys } from '../../../../model/identity/caller.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
+import { fingerprintOf } from '../../../../model/server/fingerprint.ts'
 import type { OperationRegistry } from '../../../../operations/registry.ts'
 import type { ModuleHandle } from '../../../../state/module-handle.ts'
 import type { Clock } from '../../../../std/clock.ts'
@@ -37,7 +39,7 @@ export function handleUploads(operations: OperationRegistry, parts: UploadParts)
 
   operations.register(
     serverUpload,
-    async ({ archive, program = [], install = false }, { signal, timeoutMs, request }) => {
+    async ({ archive, program = [], install = false, include = [] }, { signal, timeoutMs, request }) => {
       if (registry.config.registry.allowCommands === false) {
         const needs = 'needs registry.allowCommands: sandboxed or true'
         throw new OperatingError(
@@ -54,15 +56,20 @@ export function handleUploads(operations: OperationRegistry, parts: UploadParts)
       running += 1
       let unpin: (() => void) | undefined
       try {
-        const options = { workspace, programs: program, installs: install, reserveBytes, clock, signal }
-        const { stored, ...facts } = await disk.receiveUpload(archive, options, (packed) =>
+        const options = { workspace, programs: program, installs: install, include, reserveBytes, clock, signal }
+        const { stored, contentHash, ...facts } = await disk.receiveUpload(archive, options, (packed) =>
           blobs.write(uploadPrefix, packed),
         )
         const upload = { digest: stored.key.slice(uploadPrefix.length), bytes: stored.bytes }
         unpin = blobs.pin([stored.key])
         await blobs.replicate(stored)
         await state.propose('addUploadBy', { ...upload, by: callerKeys.author(request) ?? '' }, { timeoutMs })
-        return { ...upload, ...facts }
+        const hasFingerprint = state.featureLevel >= levelOf.uploadedFolders
+        return {
+          ...upload,
+          ...facts,
+          ...(hasFingerprint && { fingerprint: fingerprintOf(upload.digest, contentHash) }),
+        }
       } finally {
         unpin?.()
         await remove(workspace)

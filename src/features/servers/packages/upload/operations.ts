@@ -1,6 +1,6 @@
 /** The operation that receives a server's code. */
 import { z } from 'zod'
-import { programsMax } from '../../../../model/server/upload.ts'
+import { envFilesMax, programsMax } from '../../../../model/server/upload.ts'
 import { defineOperation } from '../../../../operations/operation.ts'
 import { byteUpload } from '../../../../operations/streams.ts'
 
@@ -11,7 +11,7 @@ export const serverUpload = defineOperation({
     'The body is a tar, tar.gz or zip file. If everything is in one folder, that folder becomes the top. An entry runs in a copy of the upload when its `package.upload` is the `digest`. Needs registry.allowCommands.',
   method: 'POST',
   path: '/v1/packages',
-  query: ['program', 'install'],
+  query: ['program', 'install', 'include'],
   input: () =>
     z.strictObject({
       archive: byteUpload,
@@ -24,11 +24,17 @@ export const serverUpload = defineOperation({
         .boolean()
         .optional()
         .describe('The entry will have `package.install`, so the response does not warn of missing dependencies.'),
+      include: z
+        .array(z.string().max(1024))
+        .max(envFilesMax)
+        .optional()
+        .describe('The `.env` files to keep, by their paths from the top. Any other is left out.'),
     }),
   body: { field: 'archive', format: 'bytes' },
   output: () =>
     z.object({
       digest: z.string().describe('The same for the same content, whatever the format of the archive.'),
+      fingerprint: z.string().optional().describe('For `package.fingerprint`. Absent below feature level 13.'),
       bytes: z.int().describe('The size of the stored archive.'),
       files: z.int(),
       warnings: z.array(z.string()).describe('What is likely to keep the server from working, or to expose a secret.'),

@@ -6,7 +6,14 @@ import { createReadStream } from 'node:fs'
 import { mkdir, open, readFile, rm } from 'node:fs/promises'
 import path from 'node:path'
 import { OperatingError } from '../../../../model/operating-error.ts'
-import { isZip, serverFileLengthMax, shippedPython, uploadLimits } from '../../../../model/server/upload.ts'
+import {
+  hasShippedPython,
+  isClutter,
+  isEnvFile,
+  isZip,
+  serverFileLengthMax,
+  uploadLimits,
+} from '../../../../model/server/upload.ts'
 import { decodeText } from '../../../../std/text/decode-text.ts'
 import { TimeSlice } from '../../../../std/time-slice.ts'
 import { parentOf, pathProblem } from '../../volumes/core/image.ts'
@@ -14,7 +21,8 @@ import { normalized, type Member } from '../../volumes/tar.ts'
 import { packTree, scanDirectory, tarMembers, unpackMembers, type ArchiveOptions } from '../archive.ts'
 import { DiskSpace } from '../disk-space.ts'
 import { invalidPackage, packageTooLarge, tooManyEntries, type PackageTree, type TreeLimits } from '../core/tree.ts'
-import { reviewUpload } from './review.ts'
+import { contentHashOf } from './content-hash.ts'
+import { envFilesLeftOut, reviewUpload } from './review.ts'
 import { zipMembers } from './zip.ts'
 
 export type ReceiveOptions = ArchiveOptions & {
@@ -24,21 +32,29 @@ export type ReceiveOptions = ArchiveOptions & {
   readonly programs: readonly string[]
   /** Whether the cluster will install the upload's dependencies. */
   readonly installs?: boolean
+  /** The `.env` files to keep. */
+  readonly include?: readonly string[]
   readonly reserveBytes: number
 }
 
-type Members = AsyncIterable<Member | Buffer>
+type Received<Stored> = {
+  stored: Stored
+  files: number
+  warnings: string[]
+  contentHash: string
+  manifest?: string
+  hasEnvironment?: boolean
+}
 
-/** A repository, and what macOS adds to archives. */
-const clutter = /(?:^|\/)(?:\.git|__MACOSX|\.DS_Store|\._[^/]*)(?:\/|$)/
+type Members = AsyncIterable<Member | Buffer>
 
 export async function receiveUpload<Stored>(
   archive: AsyncIterable<Uint8Array>,
   given: ReceiveOptions,
   store: (packed: AsyncIterable<Uint8Array>) => Promise<Stored>,
-): Promise<{ stored: Stored; files: number; warnings: string[]; manifest?: string; hasEnvironment?: boolean }> {
+): Promise<Received<Stored>> {
   const options = { limits: uploadLimits, ...given }
-  const { workspace, limits, programs } = options
+  const { workspace, limits, programs, include = [] } = options
   const file = path.join(workspace, 'archive')
   const unpacked = path.join(workspace, 'files')
   try {
@@ -55,16 +71,21 @@ export async function receiveUpload<Stored>(
     const all = await unpackMembers(space.guard(read(true)), unpacked, options)
     await rm(file)
     const directory = path.join(unpacked, seen.namesTop ? '' : wrapperOf(all, programs))
-    const tree = await scanDirectory(directory, options)
+    const envFiles: string[] = []
+    const leaveOut = (name: string, isDirectory: boolean): boolean =>
+      !isDirectory && isEnvFile(name) && !include.includes(name) && envFiles.push(name) > 0
+    const tree = await scanDirectory(directory, { ...options, leaveOut })
     const files = [...tree.entries.values()].filter(({ kind }) => kind === 'file').length
     if (files === 0) throw invalidPackage('it has no files')
-    const warnings = await reviewUpload(directory, tree, programs, { installs: options.installs })
+    const reviewed = await reviewUpload(directory, tree, programs, { installs: options.installs })
+    const warnings = [...envFilesLeftOut(envFiles), ...reviewed]
+    const contentHash = await contentHashOf(directory, tree, options)
     const found = tree.entries.get('manifest.json')
     const hasManifest = isZip(head) && found?.kind === 'file' && found.bytes <= serverFileLengthMax
     const bundle = hasManifest && { manifest: decodeText(await readFile(path.join(directory, 'manifest.json'))) }
-    const hasEnvironment = [...tree.entries.keys()].some((name) => `/${name}`.endsWith(`/${shippedPython}`))
+    const hasEnvironment = hasShippedPython(tree.entries.keys())
     const stored = await store(space.guard(packTree(directory, tree, options)))
-    return { stored, files, warnings, ...bundle, ...(hasEnvironment && { hasEnvironment }) }
+    return { stored, files, warnings, contentHash, ...bundle, ...(hasEnvironment && { hasEnvironment }) }
   } catch (cause) {
     if (cause instanceof OperatingError) throw cause
     if (options.signal?.aborted === true) throw new OperatingError('cancelled', 'the upload was cancelled')
@@ -124,7 +145,7 @@ async function* withoutClutter(members: Members, seen: { namesTop: boolean }): M
   let isSkipping = false
   for await (const event of members) {
     if (!(event instanceof Uint8Array)) {
-      isSkipping = clutter.test(event.path)
+      isSkipping = isClutter(event.path)
       seen.namesTop ||= normalized(event.path) === ''
     }
     if (!isSkipping) yield event

@@ -4,6 +4,7 @@
  */
 import { readFile } from 'node:fs/promises'
 import path from 'node:path'
+import { isEnvFile } from '../../../../model/server/upload.ts'
 import { readRange, realFiles } from '../../../../std/os/files.ts'
 import { isObject } from '../../../../std/is-object.ts'
 import { quotedPath } from '../../volumes/core/image.ts'
@@ -64,8 +65,14 @@ const listed = (names: readonly string[], text: (names: string) => string): stri
 export const namesOf = (names: readonly string[]): string =>
   names.slice(0, namedMax).join(', ') + (names.length > namedMax ? ` and ${names.length - namedMax} more` : '')
 
-const isEnvFile = (name: string): boolean =>
-  /(?:^|\/)\.env(?:\.[^/]+)?$/.test(name) && !/(?:^|\/)node_modules\/|\.(?:example|sample|template|dist)$/.test(name)
+/** Tells the sender which `.env` files an upload does not have. */
+export function envFilesLeftOut(names: readonly string[], option = '--include'): string[] {
+  return listed(
+    names.map(quotedPath),
+    (list) =>
+      `left out ${list}, because such files often hold secrets, and uploads are not encrypted; give the server its variables in its entry, or name a file without secrets in ${option}`,
+  )
+}
 
 /** fsevents is optional, and is loaded only on macOS. */
 const isNativeModule = (name: string): boolean =>

@@ -22,6 +22,8 @@ export type Rollout = {
   readonly steps: readonly Step[]
   /** The new version's placement is in force, restricted to `targets`. */
   readonly isPlaced: boolean
+  /** It ignores the entry's `healthyMs` and `drainMs`, and always rolls back after a failure. From level 13. */
+  readonly isQuick?: true
 }
 
 /** `failed` is for a change that has no version to return to: a restart, or a reloaded file. */
@@ -31,7 +33,7 @@ export type RolloutFailure = { readonly node: string | null; readonly reason: st
 
 export type Step = {
   readonly node: string
-  /** `draining`: the new process serves, and the old one still has sessions. */
+  /** `draining`: the new process serves, and some users still have an old one. Nobody waits for old sessions. */
   readonly state: 'starting' | 'draining' | 'done' | 'failed'
   /** The node's replica when its turn came. */
   readonly replaces: 'ready' | 'failed' | 'none'

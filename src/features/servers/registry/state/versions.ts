@@ -100,6 +100,8 @@ export type Change = {
   readonly by: string | null
   /** False applies the change to all replicas at once. */
   readonly isGated: boolean
+  /** For its rollout. Only from `levelOf.quickRollouts`. */
+  readonly isQuick?: true
   /** The version in force has run. */
   readonly isServing: boolean
   /** Why the current version cannot start, if it has never run. Only from `levelOf.startFailures`. */
@@ -157,7 +159,8 @@ export function change(context: Context, input: Change, lastRun?: number): numbe
     step.state === 'failed' ? [] : [{ ...step, state: 'starting' as const }],
   )
   const carried = earlier && { targets: earlier.targets, isPlaced: earlier.isPlaced, steps: steps ?? [] }
-  tables.rollouts.set(name, { ...started(index), kind: 'update', version, previous, fallback, ...carried })
+  const pace = input.isQuick && { isQuick: input.isQuick }
+  tables.rollouts.set(name, { ...started(index), kind: 'update', version, previous, fallback, ...carried, ...pace })
   return index
 }
 
