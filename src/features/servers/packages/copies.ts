@@ -29,7 +29,6 @@ import { removeNoFollow } from '../../../std/os/no-follow.ts'
 import { readProc } from '../../../std/os/process-tree.ts'
 import { unpackArchive } from './archive.ts'
 import { partsOf, type Layout, type Part } from './core/layout.ts'
-import type { PackageTree } from './core/tree.ts'
 import { DiskSpace } from './disk-space.ts'
 import { environmentFolder, layOver } from './environment.ts'
 import { locate } from './modules.ts'
@@ -37,6 +36,7 @@ import type { Placement } from './origin.ts'
 import { changedFiles, linkInLayer, ownFilesOf, placesOf, setAside, writtenFiles, type OwnFiles } from './own-files.ts'
 import { moveMissing } from './repair.ts'
 import { copyFile, makeParents } from './safe-paths.ts'
+import { UnpackedAhead, type Unpacked } from './unpacked-ahead.ts'
 
 /** `dependencies` is the package that is laid over an upload. */
 export type Archive = StoredBlob & { readonly own: string | null; readonly dependencies?: StoredBlob | undefined }
@@ -89,6 +89,10 @@ export class Copies {
   readonly root: string
   readonly #ports: CopyPorts
   readonly #making = new Map<string, Promise<void>>()
+  readonly #ahead = new UnpackedAhead({
+    unpack: async (blob) => this.#unpack(blob, this.scratch()),
+    remove: (directory) => this.remove(directory),
+  })
   #supportsLayers: boolean | undefined
   readonly #boot = readProc('sys/kernel/random/boot_id')
 
@@ -386,20 +390,29 @@ export class Copies {
     if (marker !== undefined && this.#ports.clock.now() - marker.mtimeMs >= flushMs) fs.rmSync(`${directory}/unflushed`)
   }
 
-  async #make(directory: string, archive: Archive, from: Parameters<Copies['ensure']>[2]): Promise<void> {
+  /** Keeps these dependencies unpacked for the next copies, and no others. */
+  unpackAhead(dependencies: readonly StoredBlob[]): void {
+    this.#ahead.keep(dependencies)
+  }
+
+  async #unpack(blob: StoredBlob, directory: string): Promise<Unpacked> {
     const { blobs, clock, signal, reserveBytes = 0 } = this.#ports
+    const space = new DiskSpace(this.root, reserveBytes, 'package')
+    return { directory, tree: await unpackArchive(blobs.stream(blob), directory, { clock, signal, space }) }
+  }
+
+  async #make(directory: string, archive: Archive, from: Parameters<Copies['ensure']>[2]): Promise<void> {
     const staged = this.scratch()
     try {
       if (from?.spare !== undefined) await this.#making.get(from.spare)?.catch(() => undefined)
       if (from?.spare !== undefined && fs.existsSync(from.spare)) fs.renameSync(from.spare, staged)
       else {
-        const space = new DiskSpace(this.root, reserveBytes, 'package')
-        const unpack = async (blob: StoredBlob, folder: string): Promise<{ directory: string; tree: PackageTree }> => {
-          const place = `${staged}/${folder}`
-          return { directory: place, tree: await unpackArchive(blobs.stream(blob), place, { clock, signal, space }) }
-        }
-        const code = await unpack(archive, 'code')
-        const tree = archive.dependencies ? await layOver(code, await unpack(archive.dependencies, 'added')) : code.tree
+        const code = await this.#unpack(archive, `${staged}/code`)
+        const { dependencies } = archive
+        const added =
+          dependencies &&
+          ((await this.#ahead.take(dependencies)) ?? (await this.#unpack(dependencies, `${staged}/added`)))
+        const tree = added ? await layOver(code, added) : code.tree
         writeNotes(staged, { own: archive.own === null ? null : ownFilesOf(tree, archive.own) })
         fs.writeFileSync(`${staged}/unflushed`, this.#boot)
       }

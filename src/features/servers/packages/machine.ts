@@ -348,6 +348,7 @@ export class LocalMachine implements Machine, PackageProvider {
       this.#sweepTimer = null
       try {
         this.#sweepNow()
+        void this.#unpackAhead()
       } catch (error) {
         this.#ports.log.warn('package-files-stay', { error })
       }
@@ -409,6 +410,18 @@ export class LocalMachine implements Machine, PackageProvider {
       else if (!isUsed(copy)) void this.#copies.remove(directory)
       else if (!registry.entries.has(server)) this.sweep(this.#wants)
     }
+  }
+
+  /** A quick rollout comes from `server update --watch`, so another is likely to follow on the same node. */
+  async #unpackAhead(): Promise<void> {
+    const edited = this.#wants.filter(({ entry }) => entry.rollout?.isQuick)
+    // Unpacking would slow down the start of the version that somebody is waiting for.
+    if (edited.some(({ entry }) => entry.rollout?.status === 'running')) return
+    const running = edited.flatMap(
+      ({ entry }) => this.#ports.replicas.get(entry.name)?.state.current?.spec.server ?? [],
+    )
+    const runnables = await Promise.all(running.map((server) => this.#runnableOf(server)))
+    this.#copies.unpackAhead(runnables.flatMap((runnable) => runnable?.archive.dependencies ?? []))
   }
 
   /** The packages that only removed servers have. */
