@@ -13,12 +13,13 @@ usePackageCluster(() => ({ config }))
 const server = (...args: string[]) => quorate('server', ...args)
 const access = ['-e', `NPM_TOKEN=${token}`]
 const quick = [...access, '--set', 'rollout.healthyMs=0', '--set', 'placement.leaseMs=3000']
+const withoutVolume = ['--set', 'volume=false', '--set', 'isolation=shared']
 const versions = async () => (await api(running(), 'GET /servers/notes/versions')).body.versions
 const state = `return [version, dependency, fs.readFileSync(here + 'data', 'utf8')]`
 
 it('installs once, and has every node fetch the result', async () => {
   publish('notes', '1.0.0', {}, { 'only-in-1': '' })
-  const added = await server('add', 'notes', ...quick, '--', 'npx', '-y', 'notes', '--flag')
+  const added = await server('add', 'notes', ...quick, ...withoutVolume, '--', 'npx', '-y', 'notes', '--flag')
   expect(added).toMatchObject({ code: 0, stderr: expect.stringContaining('server notes has notes 1.0.0') })
   expect(added.stderr).toMatch(/installing its package on n\d: resolving/)
   expect(await run('notes', 'return [version, process.argv.slice(2)]')).toEqual(['1.0.0', ['--flag']])
@@ -35,7 +36,8 @@ it('warns of data beside the code, and moves it into a volume that is added', as
   await run('notes', `fs.writeFileSync(here + 'data', 'kept')`, { tool: 'write' })
   expect((await server('show', 'notes')).stdout).toContain('it writes files beside its code (data)')
   expect((await server('restart', 'notes')).stderr).toMatch(/not resolved again, because .* beside its code \(data\)/)
-  expect((await server('update', 'notes')).stderr).toMatch(/if there is a newer package.*nothing was changed/s)
+  const { warnings } = (await api(running(), 'PATCH /servers/notes?dryRun=true', {})).body
+  expect(warnings.join()).toMatch(/if there is a newer package, this version .* does not use the files/)
   expect(await server('update', 'notes', '--volume')).toMatchObject({ code: 0 })
   expect(await run('notes', state)).toEqual(['1.0.0', '1.0.0', 'kept'])
   expect((await api(running(), 'GET /servers/notes')).body.warnings).toEqual([])
