@@ -1,6 +1,6 @@
 /**
- * The most used servers of npm and PyPI in the default sandbox, and then the loss of every node while the registry is
- * off.
+ * The most used servers of npm and PyPI, added with no flag. Then, while the registry is off, each node is killed and
+ * comes back, and at last each is lost with its disk.
  */
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs'
@@ -21,10 +21,10 @@ const root = realpathSync(mkdtempSync(`${tmpdir()}/q-`))
 const shared = `${root}/shared`
 const servers = serversWith(shared)
 const names = process.env['PUBLISHED_ONLY']?.split(',') ?? Object.keys(servers)
-const failsOver = process.env['PUBLISHED_FAILOVER'] !== 'no' && names.some((name) => !servers[name].needsAccount)
+const failsOver = process.env['PUBLISHED_FAILOVER'] !== 'no'
 const stepsMax = 4
-/** Those that work and need no account. */
-const running: string[] = []
+/** Those that work. */
+let running: string[] = []
 let registry, cluster, members, standIns
 
 function writeFiles(folder: string, files: Record<string, string>): string {
@@ -85,8 +85,8 @@ const cli = (verb: string, name: string, ...args: string[]) =>
   })
 
 /** The answers to the server's calls, unless they show that it works. */
-async function failureOf(name: string): Promise<string | null> {
-  const { calls, text = marker } = servers[name]
+async function failureOf(name: string, calls = servers[name].calls): Promise<string | null> {
+  const { text = marker } = servers[name]
   let answers = ''
   for (const [at, [tool, input]] of calls.entries()) {
     const { status, body } = await call(members[0], `${name}__${tool}`, input)
@@ -114,7 +114,7 @@ function advisedStep(name: string, error: string): string[] | undefined {
 
 describe('with the block from its README', () => {
   it.each(names)('%s works, or says why not', async (name) => {
-    const { package: packageName, entry, byHand = [], needsAccount, steps: expected, fails } = servers[name]
+    const { package: packageName, entry, byHand = [], steps: expected, fails } = servers[name]
     publish(registry, packageName, standIns.caFile)
     writeFileSync(`${root}/block.json`, JSON.stringify({ mcpServers: { [name]: entry } }))
     const [steps, unused] = [[] as string[], [...byHand]]
@@ -134,7 +134,7 @@ describe('with the block from its README', () => {
     }
     const shown = await show(name)
     console.log(`${name} ${error === null ? 'works' : 'fails'} after ${JSON.stringify(steps)}, and is ${shown.health}`)
-    if (error === null && !needsAccount && failsOver) running.push(name)
+    if (error === null && failsOver) running.push(name)
     else await cli('remove', name)
     expect(steps).toEqual(expected ?? steps)
     expect(error ?? '').toMatch(fails ?? (expected === undefined ? /^/ : /^$/))
@@ -143,32 +143,55 @@ describe('with the block from its README', () => {
   })
 })
 
+/** Only the last call is repeated. If the calls before it have stored something, it must find that. */
+async function worksAgain(name: string): Promise<void> {
+  let error
+  await waitFor(
+    () => `${name} to work: ${error}`,
+    async () => (error = await failureOf(name, servers[name].calls.slice(-1))) === null,
+    180_000,
+    500,
+  )
+}
+
 describe.runIf(failsOver)('while the registry is off', () => {
+  /** The node of each server that writes to a host folder. */
+  const homes = new Map<string, string>()
+
   beforeAll(async () => {
     for (const name of running)
+      if (servers[name].writes) homes.set(name, (await show(name)).definition.placement.where.id)
+    for (const name of running)
       await waitFor(
-        `a copy of ${name} on every node`,
-        async () => (await show(name)).package.nodes.length === 3,
+        `copies of ${name}`,
+        async () => (await show(name)).package.nodes.length >= (homes.has(name) ? 1 : 3),
         120_000,
         250,
       )
     await registry.stop()
   })
 
-  it.each(['n1', 'n2', 'n3'])('every server without an account survives the loss of %s and its disk', async (id) => {
+  it.each(['n1', 'n2', 'n3'])('every server survives the kill of %s, or waits for its host folder', async (id) => {
+    const killed = cluster.node(id)
+    members = members.filter((node) => node !== killed)
+    await killed.kill('SIGKILL')
+    const waiting = running.filter((name) => homes.get(name) === id)
+    for (const name of running) if (!waiting.includes(name)) await worksAgain(name)
+    for (const name of waiting) expect(await failureOf(name), name).toContain(id)
+
+    await killed.restart()
+    members.push(killed)
+    for (const name of waiting) await worksAgain(name)
+  })
+
+  it.each(['n1', 'n2', 'n3'])('every server without a host folder survives the loss of %s and its disk', async (id) => {
+    for (const name of running) if (homes.has(name)) await cli('remove', name, '--yes')
+    running = running.filter((name) => !homes.has(name))
     const lost = cluster.node(id)
     members = members.filter((node) => node !== lost)
     await lost.kill('SIGKILL')
     rmSync(lost.dataDir, { recursive: true, maxRetries: 5 })
-    for (const name of running) {
-      let error
-      await waitFor(
-        () => `${name} to work: ${error}`,
-        async () => (error = await failureOf(name)) === null,
-        180_000,
-        500,
-      )
-    }
+    for (const name of running) await worksAgain(name)
 
     const taken = (route: string, body?: object) =>
       waitFor(

@@ -15,8 +15,6 @@ export type Published = {
   readonly text?: string
   /** The server changes the files that it is given. */
   readonly writes?: true
-  /** It is not part of the fail-over. */
-  readonly needsAccount?: true
   readonly byHand?: readonly (readonly string[])[]
   /** Absent until a run has shown them. The server must then only not look healthy while it fails. */
   readonly steps?: readonly string[]
@@ -30,7 +28,6 @@ const launched = (command: string) => (line: string, env?: object) => {
   return { package: name, entry: { command, args, ...(env && { env }) } }
 }
 const [npx, uvx] = [launched('npx'), launched('uvx')]
-const needsAccount = true
 const url = 'http://web.test/'
 const entities = [{ name: marker, entityType: 'colour', observations: [] }]
 const thought = { thought: 'First', thoughtNumber: 1, totalThoughts: 1, nextThoughtNeeded: false }
@@ -65,7 +62,6 @@ export const serversWith = (shared: string): Record<string, Published> => ({
   context7: {
     ...npx('-y @upstash/context7-mcp --api-key YOUR_API_KEY'),
     calls: [['resolve-library-id', { query: 'colours', libraryName: 'paint' }]],
-    needsAccount,
     steps: ['allow context7.com'],
   },
   filesystem: {
@@ -86,7 +82,6 @@ export const serversWith = (shared: string): Record<string, Published> => ({
   devops: {
     ...npx('-y @azure-devops/mcp contoso --authentication envvar', { ADO_MCP_AUTH_TOKEN: 'stand-in-token' }),
     calls: [['core_list_projects', {}]],
-    needsAccount,
     steps: [
       'update --install-host github.com --install-host release-assets.githubusercontent.com --install-host nodejs.org',
       'allow dev.azure.com',
@@ -95,13 +90,11 @@ export const serversWith = (shared: string): Record<string, Published> => ({
   supabase: {
     ...npx('-y @supabase/mcp-server-supabase@latest', { SUPABASE_ACCESS_TOKEN: 'stand-in-token' }),
     calls: [['list_organizations', {}]],
-    needsAccount,
     steps: ['allow supabase.com', 'allow api.supabase.com'],
   },
   github: {
     ...npx('-y @modelcontextprotocol/server-github', { GITHUB_PERSONAL_ACCESS_TOKEN: 'stand-in-token' }),
     calls: [['get_issue', { owner: 'a', repo: 'b', issue_number: 1 }]],
-    needsAccount,
     steps: ['allow api.github.com'],
   },
   memory: {
@@ -125,7 +118,6 @@ export const serversWith = (shared: string): Record<string, Published> => ({
       AZURE_CLIENT_SECRET: 'stand-in-secret',
     }),
     calls: [['subscription_list', {}]],
-    needsAccount,
     steps: ['allow login.microsoftonline.com', 'allow management.azure.com'],
   },
   everything: {
@@ -136,20 +128,17 @@ export const serversWith = (shared: string): Record<string, Published> => ({
   notion: {
     ...npx('-y @notionhq/notion-mcp-server', { NOTION_TOKEN: 'stand-in-token' }),
     calls: [['API-get-self', {}]],
-    needsAccount,
     steps: ['allow api.notion.com'],
   },
   maps: {
     ...npx('-y @modelcontextprotocol/server-google-maps', { GOOGLE_MAPS_API_KEY: 'stand-in-key' }),
     calls: [['maps_geocode', { address: 'Main Street' }]],
-    needsAccount,
     steps: ['allow maps.googleapis.com'],
   },
   gmail: {
     ...npx('@gongrzhe/server-gmail-autoauth-mcp'),
     calls: [['list_email_labels', {}]],
     byHand: [['allow', '--read', '~/.gmail-mcp']],
-    needsAccount,
     steps: ['allow --read ~/.gmail-mcp', 'allow gmail.googleapis.com'],
   },
   nx: { ...npx('nx-mcp@latest'), calls: [['nx_docs', { userQuery: 'caching' }]], steps: ['allow nx.dev'] },
@@ -160,7 +149,6 @@ export const serversWith = (shared: string): Record<string, Published> => ({
       MAX_MCP_OUTPUT_LENGTH: '50000',
     }),
     calls: [['list_followed_projects', { params: {} }]],
-    needsAccount,
     steps: [],
   },
   n8n: {
@@ -229,7 +217,6 @@ export const serversWith = (shared: string): Record<string, Published> => ({
     }),
     calls: [['jira_get_issue', { issue_key: 'PROJ-1' }]],
     steps: [],
-    needsAccount,
   },
   word: {
     ...uvx('--from office-word-mcp-server word_mcp_server'),
@@ -290,12 +277,10 @@ export const serversWith = (shared: string): Record<string, Published> => ({
       'allow --read ~/.aws',
       'allow bedrock-agent.us-east-1.amazonaws.com bedrock-agent-runtime.us-east-1.amazonaws.com',
     ],
-    needsAccount,
   },
   'aws-api': {
     ...uvx('awslabs.aws-api-mcp-server@latest', { ...outsideAws, AWS_REGION: 'us-east-1' }),
     calls: [['call_aws', { cli_command: 'aws lambda list-functions' }]],
-    needsAccount,
     steps: [
       'allow servicereference.us-east-1.amazonaws.com',
       'allow --read ~/.aws',
