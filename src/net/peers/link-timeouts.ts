@@ -28,6 +28,8 @@ export class LinkTimeouts {
   #known: ReadonlySet<NodeId> = new Set()
   /** Known members to which consensus has no lane now, and since when. */
   #lost: ReadonlyMap<NodeId, number> = new Map()
+  /** Peers whose hosts have refused a connection since their last link. */
+  readonly #refused = new Set<NodeId>()
 
   constructor(options: LinkTimeoutsOptions) {
     this.#options = options
@@ -43,6 +45,20 @@ export class LinkTimeouts {
     this.#known = new Set(linked.filter((member) => this.#known.has(member) || reached.includes(member)))
     const lost = [...this.#known].filter((member) => !reached.includes(member))
     this.#lost = new Map(lost.map((member) => [member, this.#lost.get(member) ?? clock.monotonic()]))
+  }
+
+  /** The peer's host has refused a connection, or a link to it has opened. */
+  setRefused(peer: NodeId, isRefused: boolean): void {
+    if (isRefused) this.#refused.add(peer)
+    else this.#refused.delete(peer)
+  }
+
+  /**
+   * How long a call that has not been sent waits for the suspect node that holds its caller's state. If the node's
+   * process has exited, so has that state.
+   */
+  pinWaitMs(node: NodeId): number {
+    return this.#refused.has(node) && this.#lost.has(node) ? 0 : this.linkWaitMs(node)
   }
 
   /** The silence after which a link to the peer is closed. */

@@ -71,8 +71,8 @@ export type PeerNetwork = {
   /** The advertised addresses of all three listeners. */
   readonly addresses: Addresses
   reachable(node: NodeId): boolean
-  /** How long to wait for a new link to a node that may be alive, given what is known of it now. */
-  linkWaitMs(node: NodeId): number
+  /** How long an unsent call waits for a new link to a suspect node, given what is known of it now. */
+  pinWaitMs(node: NodeId): number
   /** The handshakes of the currently linked nodes. */
   linked(): readonly PeerHello[]
   /** Whether the first attempt to reach some peer is still under way. */
@@ -198,7 +198,6 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
   const control = new LocalControl({ calls: [here.resumableCalls, asked, waiting], upstreams: here.upstreams })
   const { serve, notificationQueues } = here
   const limits = peerLanes.calls
-  const linkWaitMs = (other: NodeId): number => linkTimeouts.linkWaitMs(other)
   // The consensus links can open before these.
   const expectsLink = (peer: NodeId): boolean => consensus.status().reached.includes(peer) || transport.isDialing
   const lane = new CallsLane({
@@ -216,7 +215,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     log,
     clock,
     limits,
-    linkWaitMs,
+    linkWaitMs: (other) => linkTimeouts.linkWaitMs(other),
   })
   const links = new PeerLinks({ transport, calls: lane, join: cluster.join, log })
   const listeners: (() => void)[] = []
@@ -233,12 +232,16 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
         gossip?.closed(peer)
       },
       frame: (...frame) => gossip?.frame(...frame),
-      gone: (peer) => gossip?.gone(peer),
+      gone(peer) {
+        linkTimeouts.setRefused(peer, true)
+        gossip?.gone(peer)
+      },
     },
     opened(hello) {
       duplicateStop.linked()
       mismatch.linked(hello.node)
       linked.set(hello.node, hello)
+      linkTimeouts.setRefused(hello.node, false)
       levels.peerConnected(hello.node, hello)
       for (const listener of listeners) listener()
     },
@@ -348,7 +351,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     gossip: driver,
     addresses,
     reachable: (other) => links.reachable(other),
-    linkWaitMs,
+    pinWaitMs: (other) => linkTimeouts.pinWaitMs(other),
     linked: () => [...linked.values()],
     isDialing: () => transport.isDialing,
     awaitedLinks: () => firstLinks.awaited(),

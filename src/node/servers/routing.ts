@@ -128,7 +128,7 @@ export function wireRouting(
       rpc: peers.rpc,
       clock,
     }),
-    linkWaitMs: (other) => peers.linkWaitMs(other),
+    linkWaitMs: (other) => peers.pinWaitMs(other),
     sessions,
     principals,
     clock,

@@ -1,5 +1,6 @@
 /** Each user of a server has a volume, which follows that user. The server keeps a list of notes in one file. */
 import { describe, expect, it } from 'vitest'
+import { readLeaseWaitMs } from '../../../src/features/servers/placement/leases.ts'
 import { leavesFilesBehind } from '../../../src/model/server/volume.ts'
 import {
   adminKey,
@@ -120,6 +121,24 @@ describe('a volume follows its user', () => {
       await first.start()
       await cluster.time.sleep(5000)
       expect([await ada.call('read'), await bob.call('read')]).toEqual(['a1 a2', 'b1'])
+    }))
+
+  it("at once after a kill, and starts the next process while it waits out the old node's lease", () =>
+    scenario({}, async ({ cluster, hire }) => {
+      const ada = await hire('ada')
+      await ada.add('a1')
+      const first = await ada.host()
+      await cluster.time.sleep(3000)
+      let claimedAt
+      onCommand(cluster, userVolumesState, ({ name }) => name === 'claim' && (claimedAt ??= cluster.time.elapsed))
+      const killedAt = cluster.time.elapsed
+      first.kill()
+      await cluster.time.sleep(10)
+      expect(await ada.add('a2')).toBe('a1 a2')
+      // Gossip needs one probe of a second to suspect the node, and the process needs 200 ms to start.
+      expect(claimedAt - killedAt).toBeLessThan(1400)
+      expect(cluster.time.elapsed - claimedAt).toBeGreaterThanOrEqual(readLeaseWaitMs)
+      expect(cluster.time.elapsed - claimedAt).toBeLessThan(readLeaseWaitMs + 200)
     }))
 
   it('through an update, a failed update and a drain during an update, and no call fails', () =>

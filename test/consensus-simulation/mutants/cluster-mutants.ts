@@ -207,6 +207,14 @@ export const clusterMutants: readonly Mutant[] = [
     within: 'test/cluster-simulation/servers/user-volumes.test.ts',
   },
   {
+    name: 'user-volume-answers-during-the-old-lease',
+    what: "a user's new process answers while the old one still may",
+    file: 'src/features/servers/volumes/per-user/claims.ts',
+    search: 'if (waitMs > 0) this.#outlastLease(name, waitMs)',
+    replace: '',
+    within: 'test/cluster-simulation/servers/user-volumes.test.ts',
+  },
+  {
     name: 'only-the-first-client-is-told',
     what: "a user's other clients get no notice of lost state",
     file: 'src/features/servers/bindings/process-records.ts',

@@ -6,8 +6,11 @@
  * planned move fails no call.
  *
  * A fenced process could still answer from old files until its node learns of the claim. So a node answers only within
- * `readLeaseMs` of a linearizable read, and a new process waits out that time unless the previous node has confirmed
- * that its process is gone. Calls renew the lease, so a node whose users are idle does nothing for it.
+ * `readLeaseMs` of a linearizable read. Calls renew the lease, so a node whose users are idle does nothing for it.
+ *
+ * The new node waits out that time, unless the previous one has confirmed that its process is gone. It starts the
+ * process and sends it calls meanwhile, and holds only their results. That is enough, because an old answer is wrong
+ * only if it lacks a write that was acknowledged, or that another result has shown, before its call was sent.
  */
 import type { NodeId } from '../../../../model/ids.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
@@ -40,6 +43,8 @@ export class UserVolumeClaims {
   readonly #startedAt: number
   /** When each volume was last claimed or replaced, for as long as a lease from before may last. Oldest first. */
   readonly #changedAt = new Map<string, number>()
+  /** The volumes for which another node may still hold a lease. Each promise resolves when that has ended. */
+  readonly #otherLeases = new Map<string, Promise<void>>()
   readonly #read: Freshness
   #renewal: Promise<void> | null = null
 
@@ -81,9 +86,14 @@ export class UserVolumeClaims {
     const writer = await acrossElection(() => state.propose('claim', input), { clock, isIdempotent: true })
     if (writer === 'fenced') return null
     const waitMs = record === undefined ? 0 : isReleased ? quietAt - clock.monotonic() : readLeaseWaitMs
-    if (waitMs > 0) await pause(waitMs, { clock, signal: cancelled })
+    if (waitMs > 0) this.#outlastLease(name, waitMs)
     if (cancelled.aborted) throw new OperatingError('cancelled', 'the process was stopped')
     return writer
+  }
+
+  /** What a result from this volume must wait for, if anything. */
+  otherLease(name: string): Promise<void> | undefined {
+    return this.#otherLeases.get(name)
   }
 
   /** Whether a call that has just arrived may be answered here. */
@@ -102,6 +112,14 @@ export class UserVolumeClaims {
       if ((await within(this.#renew(), { clock, ms, cancelled })) === 'late' || ms <= 0) return false
     }
     return true
+  }
+
+  #outlastLease(name: string, waitMs: number): void {
+    const earlier = this.#otherLeases.get(name)
+    const ended = Promise.all([earlier, pause(waitMs, { clock: this.#parts.clock })]).then(() => {
+      if (this.#otherLeases.get(name) === ended) this.#otherLeases.delete(name)
+    })
+    this.#otherLeases.set(name, ended)
   }
 
   #renew(): Promise<void> {

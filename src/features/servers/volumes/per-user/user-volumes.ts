@@ -152,7 +152,7 @@ export class UserVolumes {
     }
   }
 
-  /** Holds the result of a call until the user's volume is stored. */
+  /** Holds the result of a call until the user's volume is stored, and no other node can answer from it. */
   async call(
     { server, context }: Pick<Call, 'server' | 'context'>,
     principal: Principal | null,
@@ -163,10 +163,13 @@ export class UserVolumes {
       const error = await refuseStranded(this.#options, server, principal)
       if (error !== null) return { kind: 'rejected', error }
     }
-    const { entry, release } = this.#copies.hold(volumeOf(server, principal))
+    const name = volumeOf(server, principal)
+    const { entry, release } = this.#copies.hold(name)
     entry.principal = principal?.id ?? anonymousKey
     try {
-      return await (call === null ? run() : (entry.loaded ?? (await entry.volume)).call(call))
+      const outcome = await (call === null ? run() : (entry.loaded ?? (await entry.volume)).call(call))
+      const otherLease = this.claims.otherLease(name)
+      return otherLease === undefined ? outcome : await otherLease.then(() => outcome)
     } finally {
       release()
     }
