@@ -8,12 +8,12 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { pause } from '../../../std/pause.ts'
 import { onward, type NodeOptions } from '../../command.ts'
 import { exitCodeOf, exitCodes, type ExitCode } from '../../exit-codes.ts'
+import { pollDelayMs } from '../../poll-delay.ts'
 import { printJson } from '../../printers/printers.ts'
 import { nextCommands } from '../../printers/run-hints.ts'
 import { elapsedText, errorText, stepDetail } from '../../printers/run-printers.ts'
 import { oneLine, painterFor, say, warn, writeStyled, type Terminal } from '../../printers/terminal.ts'
 
-const pollMs = 200
 const outageMaxMs = 60_000
 const liveLinesMax = 12
 /** A log gets a tool's progress at most this often. */
@@ -27,6 +27,7 @@ export async function watchRun(
 ): Promise<ExitCode> {
   const { interrupted: signal } = terminal
   const display = new Display(terminal, options)
+  const startedAt = performance.now()
   let answeredAt: number | undefined
   while (!signal.aborted) {
     const askedAt = performance.now()
@@ -48,7 +49,7 @@ export async function watchRun(
       display.note(`waiting for the cluster: ${error.message}`)
     }
     // A large run is polled less often.
-    await pause(Math.min(2000, Math.max(pollMs, 4 * (performance.now() - askedAt))), { signal })
+    await pause(Math.min(2000, Math.max(pollDelayMs(startedAt), 4 * (performance.now() - askedAt))), { signal })
   }
   display.note(`the run continues; to stop it: ${onward(terminal, options, `run cancel ${id}`)}`)
   return exitCodes.interrupted
