@@ -38,6 +38,18 @@ const of = (timeouts: LinkTimeouts, node: string) => ({
 })
 
 describe('a peer', () => {
+  it('is not waited for by unsent calls if its host refuses connections and consensus has lost it too', () => {
+    const timeouts = timeoutsOf('a')
+    timeouts.update(members('a b c'), ids('b c'))
+    timeouts.setRefused(id('b'), true)
+    expect(timeouts.pinWaitMs(id('b'))).toBe(alive.linkWaitMs)
+    timeouts.update(members('a b c'), [])
+    expect(ids('b c').map((node) => timeouts.pinWaitMs(node))).toEqual([0, long.linkWaitMs])
+    expect(of(timeouts, 'b').linkWaitMs).toBe(long.linkWaitMs)
+    timeouts.setRefused(id('b'), false)
+    expect(timeouts.pinWaitMs(id('b'))).toBe(long.linkWaitMs)
+  })
+
   it('gets short timeouts only while consensus has lost its lanes to it', () => {
     const timeouts = timeoutsOf('a')
     timeouts.update(members('a b c'), ids('b c'))
