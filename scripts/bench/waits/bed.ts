@@ -60,7 +60,9 @@ export class Bed {
   }
 
   defer(cleanup: () => unknown): void {
-    this.#cleanups.defer(async () => void (await cleanup()))
+    this.#cleanups.defer(async () => {
+      await cleanup()
+    })
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -64,7 +64,7 @@ const agentOf = (bed: Bed): Promise<ReturnType<typeof createAgent>> =>
     const authorization = `Bearer ${keyOf('admin')}`
     return agent.compose(
       (dispatch) => (request, handler) =>
-        dispatch({ ...request, headers: { ...request.headers, authorization } }, handler),
+        dispatch({ ...request, headers: { ...(request.headers as Record<string, string>), authorization } }, handler),
     )
   })
 
