@@ -60,3 +60,56 @@ it("replaces a user's process when the credential changes, and keeps the other u
     expect([await ann.call('list'), await bob.call('list')]).toEqual(['notes: ', 'notes: of bob'])
     expect(tokens(office)).toEqual(['new-token', 'token-of-bob'])
   }))
+
+it("takes an account's calls to a lower tier while its first endpoint is down, and back", () => {
+  const endpoints = [{ url: 'http://files.test/first' }, { url: 'http://files.test/second', tier: 'secondary' }]
+  const entry = { command: undefined, endpoints, headers: { 'x-token': personal.TOKEN }, placement: { replicas: 1 } }
+  return scenario(entry, async (office) => {
+    const { cluster } = office
+    const script = cluster.scripts['files.test']
+    const first = { isDown: false, process: null }
+    cluster.scripts['files.test'] = (process) => {
+      if (!process.link.url.endsWith('first')) return script(process)
+      if (first.isDown) throw new Error('connection refused')
+      first.process = process
+      return script(process)
+    }
+    await office.post('ann', 'pid')
+    await cluster.time.sleep(1000)
+    await office.post('ann', 'save', { text: 'at the first' })
+    first.isDown = true
+    first.process.exit(1, 'connection refused')
+    await cluster.time.sleep(1000)
+    await office.post('ann', 'save', { text: 'at the second' })
+    expect(await office.post('ann', 'list')).toBe('notes: at the second')
+    first.isDown = false
+    await cluster.time.sleep(60_000)
+    expect(await office.post('ann', 'list')).toBe('notes: ')
+  })
+})
+
+it("keeps a user's files through an update that fails and one that works", () =>
+  scenario({ env: personal, state: 'unknown' }, async (office) => {
+    const { cluster } = office
+    const script = cluster.scripts['files']
+    cluster.scripts['files'] = async (process) => {
+      if (process.link.env.BAD) throw new Error('broken')
+      const behavior = await script(process)
+      Object.assign(behavior.tools, {
+        save: ({ text }) => (process.files.write('note', text), 'saved'),
+        list: () => `${process.link.env.TAG ?? '1'}: ${process.files.read('note')}`,
+      })
+      return behavior
+    }
+    const update = async (env: object): Promise<void> => {
+      await cluster.admin('PATCH /servers/files', { env })
+      await cluster.serverWhen('files', ({ rollout }) => rollout?.status !== 'running')
+      await cluster.time.sleep(5000)
+    }
+    await office.post('ann', 'save', { text: 'of ann' })
+    await update({ BAD: '1' })
+    expect(await office.post('ann', 'list')).toMatch(/^1: of ann/)
+    await update({ BAD: null, TAG: '2' })
+    expect(await office.post('ann', 'list')).toMatch(/^2: of ann/)
+    expect(tokens(office)).toEqual(['token-of-ann'])
+  }))
