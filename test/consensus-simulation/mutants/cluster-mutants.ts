@@ -76,7 +76,7 @@ export const clusterMutants: readonly Mutant[] = [
     file: 'src/mcp/calls/retry-rule.ts',
     search: "if (!facts.isRepeatable) return 'not-repeatable'",
     replace: '',
-    within: 'test/mcp/calls/next-action.test.ts',
+    within: 'test/mcp/calls/retry-rule.test.ts',
   },
   {
     name: 'call-uses-another-account',
