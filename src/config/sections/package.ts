@@ -31,7 +31,7 @@ const settings = z.strictObject({
   }),
   include: textList({
     about: 'paths in the uploaded folder to send although Git ignores them, or they are .env files',
-    expected: 'a relative path inside the uploaded folder, such as build',
+    expected: 'a list of relative paths inside the uploaded folder, such as [build]',
     test: (text) => /^[^/\0][^\0]*$/.test(text) && !text.split('/').includes('..'),
   }),
   fingerprint: optionalText({
