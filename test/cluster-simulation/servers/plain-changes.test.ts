@@ -81,6 +81,11 @@ it("finds that a webhook's secret ends only if another principal changes its wor
       [other, { w: null }],
     ])
       expect([workflows, await endsSecret(key, workflows)]).toEqual([workflows, false])
+    await cluster.admin('POST /workflows/w/pause', {})
+    expect(await endsSecret(other, { w: changed })).toBe(true)
+    expect(await endsSecret(adminKey, { w: changed })).toBe(false)
+    await cluster.must(other, 'PUT /workflows/w', changed)
+    expect(await endsSecret(adminKey, { w })).toBe(false)
   }))
 
 it('finds no memory that the deletion of an ordinary workflow would lose', () =>

@@ -4,8 +4,9 @@
  * apart.
  */
 import { orphanWarnings } from '../../workflows/core/memory/orphans.ts'
+import { endedSecretText } from '../../workflows/webhooks/secrets.ts'
 import type { Consequence } from '../operations.ts'
-import { brokenRules, brokenWork } from './references.ts'
+import { brokenRules, brokenWork, secretTarget } from './references.ts'
 import type { Fault, Situation, Stored } from './situation.ts'
 import { strandedBy, subjectClaimOf, type Wording } from './stored.ts'
 import { liftedRules } from './lifted-rules.ts'
@@ -27,7 +28,10 @@ export function compareSituations(
       ? before.access.roles.has(String(name))
       : kind !== 'policy' || before.policies.some((each) => each.name === name)
   const work = brokenWork(after)
-  const caused = [...work, ...brokenRules(after).filter(existed)].filter(isNew)
+  const caused = [
+    ...work.filter(({ target }) => target !== secretTarget),
+    ...brokenRules(after).filter(existed),
+  ].filter(isNew)
   return {
     consequences: [
       ...liftedRules(after),
@@ -37,11 +41,19 @@ export function compareSituations(
         name,
         text: kind === 'role' ? text : `after this change, ${text}`,
       })),
+      ...endedSecrets(before, after),
       ...policiesOnOldIds(before, after),
       ...orphanedMemories(before, after),
     ],
     broken: work.filter((fault) => !isNew(fault)).map(({ kind, name, text }) => ({ kind, name, text })),
   }
+}
+
+/** A secret is lost even if its webhook does not work now, for example because it is paused. */
+function endedSecrets(before: Situation, after: Situation): Consequence[] {
+  return [...after.webhooks]
+    .filter(([name, { secret }]) => secret === 'ended' && before.webhooks.get(name)?.secret !== 'ended')
+    .map(([name]) => ({ kind: 'workflow', name, text: `after this change, ${endedSecretText(name)}` }))
 }
 
 /** Another subject claim gives every user another id, which an unchanged condition cannot know. */

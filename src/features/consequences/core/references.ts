@@ -89,9 +89,11 @@ function principalFault(situation: Situation, kind: TriggerKind, name: string, c
   return cause === null ? null : { kind, name, target: '', text: `the ${kind} of workflow ${name} ${cause}; ${advice}` }
 }
 
+export const secretTarget = 'webhook secret'
+
 /** Its kind is `workflow`. The kind `webhook` is only for faults that `apply --take-over` repairs. */
 function endedSecretFault(name: string): Fault {
-  return { kind: 'workflow', name, target: 'webhook secret', text: endedSecretText(name) }
+  return { kind: 'workflow', name, target: secretTarget, text: endedSecretText(name) }
 }
 
 function whyDenied(
