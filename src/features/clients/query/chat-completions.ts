@@ -4,7 +4,7 @@ import { z } from 'zod'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { markedMessage } from './cache-breakpoint.ts'
-import { signsOfCut } from './cut-warning.ts'
+import { cacheUsage, signsOfCut, wholeCount } from './cut-warning.ts'
 import { endingOf } from './finish-reason.ts'
 import type { ModelMessage, ModelReply, ModelRequest } from './model.ts'
 
@@ -61,7 +61,7 @@ export function replyOf(body: unknown, sent: string): ModelReply | null {
     toolCalls: calls?.map(({ id, function: { name, arguments: given } }) => ({ id, name, arguments: given })),
     truncated: endingOf(reason, calls?.length ?? 0) === 'truncated',
     providerMessage: message,
-    ...signsOfCut(sent, data?.usage?.prompt_tokens ?? 0),
+    ...signsOfCut(sent, data?.usage ? wholeCount(data.usage.prompt_tokens, data.usage) : 0),
   }
 }
 
@@ -81,7 +81,7 @@ const assistantMessage = z.looseObject({
 })
 const completion = z.object({
   choices: z.array(z.object({ finish_reason: z.string().nullish(), message: assistantMessage.prefault({}) })),
-  usage: z.object({ prompt_tokens: z.number() }).nullable().catch(null),
+  usage: cacheUsage.extend({ prompt_tokens: z.number() }).nullable().catch(null),
 })
 
 function messageOf(message: ModelMessage): ChatCompletionMessageParam {

@@ -1,4 +1,26 @@
+import { z } from 'zod'
 import type { ModelReply } from './model.ts'
+
+const count = z.number().catch(0)
+const details = z.object({ cached_tokens: count }).catch({ cached_tokens: 0 })
+
+/** The members of a reply's `usage` in which endpoints count the tokens of their prompt cache. */
+export const cacheUsage = z.object({
+  cache_read_input_tokens: count,
+  cache_creation_input_tokens: count,
+  prompt_tokens_details: details,
+  input_tokens_details: details,
+})
+
+/** Most endpoints include the cached tokens in their count. One whose count is below them has left them out. */
+export function wholeCount(counted: number, usage: z.output<typeof cacheUsage>): number {
+  const cached = Math.max(
+    usage.cache_read_input_tokens + usage.cache_creation_input_tokens,
+    usage.prompt_tokens_details.cached_tokens,
+    usage.input_tokens_details.cached_tokens,
+  )
+  return cached > counted ? counted + cached : counted
+}
 
 /**
  * Ollama cuts a prompt that exceeds its context without an error, so only the token count shows it. There are two signs:

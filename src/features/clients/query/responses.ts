@@ -3,7 +3,7 @@ import { z } from 'zod'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { asJsonText, jsonScalarAt } from '../../../std/json/json-text.ts'
 import { markedMessage } from './cache-breakpoint.ts'
-import { signsOfCut } from './cut-warning.ts'
+import { cacheUsage, signsOfCut, wholeCount } from './cut-warning.ts'
 import type { ModelMessage, ModelReply, ModelRequest } from './model.ts'
 
 /**
@@ -59,7 +59,7 @@ export function replyOf(body: unknown, sent: string): ModelReply | null {
     truncated:
       [data, ...output].some((each) => each.status === 'incomplete') || isAtTokenLimit(sent, data.usage?.output_tokens),
     providerMessage: output,
-    ...signsOfCut(sent, data.usage?.input_tokens ?? 0),
+    ...signsOfCut(sent, data.usage ? wholeCount(data.usage.input_tokens, data.usage) : 0),
   }
 }
 
@@ -84,7 +84,7 @@ const response = z.object({
   status: z.string().nullish(),
   output: z.array(item),
   incomplete_details: z.object({ reason: z.string().nullish() }).nullish(),
-  usage: z.object({ input_tokens: z.number(), output_tokens: z.number().nullish() }).nullable().catch(null),
+  usage: cacheUsage.extend({ input_tokens: z.number(), output_tokens: z.number().nullish() }).nullable().catch(null),
 })
 
 const isCall = ({ type }: { readonly type: string }): boolean => type === 'function_call'

@@ -116,6 +116,23 @@ it.each([2048, 2050, 4096])('fails if the server has cut the prompt to %i tokens
 })
 
 it.each([
+  { cache_read_input_tokens: 7000 },
+  { cache_creation_input_tokens: 7000, cache_read_input_tokens: 0 },
+  { prompt_tokens_details: { cached_tokens: 7000 } },
+])('counts the cached tokens that an endpoint lists apart: %j', async (cached) => {
+  const usage = { prompt_tokens: 2048, ...cached }
+  endpoint.script({ body: { ...says('done').body, object: undefined, usage } })
+  const { text, warning } = await ask({ prompt: 'The quick brown fox. '.repeat(2000) })
+  expect([text, warning]).toEqual(['done', undefined])
+})
+
+it.each([2000, 2048])('finds a cut although the count includes %i cached tokens', async (cached) => {
+  const usage = { prompt_tokens: 2048, cache_read_input_tokens: cached, prompt_tokens_details: null }
+  endpoint.script({ body: { ...says('done').body, object: undefined, usage } })
+  await expect(ask({ prompt: 'The quick brown fox. '.repeat(2000) })).rejects.toThrow('probably cut')
+})
+
+it.each([
   ['a short prompt', 100, 30],
   ['a long one', 40_000, 9000],
   ['one whose count is a power of two by chance', 18_000, 4096],
