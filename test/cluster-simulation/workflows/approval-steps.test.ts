@@ -168,7 +168,7 @@ it('finds mistakes in a prefill', () =>
     expect(await findings({ schema, data: 'inputs.pin' })).toContain('plain text')
     expect(await findings({ schema, data: { reply: '${{ steps.b.output }}' } })).toContain('unknown step')
     for (const data of [{ code: 'a' }, { reply: '${{ inputs.pin }}' }])
-      expect(await findings({ schema, data })).toContain('stays empty')
+      expect(await findings({ schema, data })).toBe('')
   }))
 
 it('submits the real value of a prefilled secret that the approver leaves as it is, and never shows it', () =>

@@ -18,6 +18,7 @@ const pagingWords =
 const forwardWord = /^(?:x|link)?next|continu/
 /** These may also name the position of this page. */
 const positionWord = /^(?!start).*(?:cursor|marker|bookmark|scroll|after|pag.*token|offset)/
+const nextLinkName = /^(?:x|odata)?next(?:page)?(?:url|uri|link|href)?$/
 const backwardName = /^(?:prev|before|startcursor)/
 const moreName = /^(?:has(?:more|next(?:page)?)|more)$/
 const lastName = /^(?:is)?last(?:page)?$/
@@ -27,6 +28,8 @@ const pageName = /^(?:current)?page(?:number)?$/
 const offsetName = /^(?:offset|skip|start|startat)$/
 /** A link that leads to a next page has been followed already. Any other leads to this page, or to a record. */
 const link = /^(?:https?:\/\/|\/[^+=]*$)|\?[^=]+=/i
+/** `after` and `offset` also name a filter by time, and a time zone. */
+const time = /^\d{4}-\d\d-\d\d(?:$|[T ])|^[+-]\d\d:\d\d$/
 const depthMax = 3
 /** Bounds the time that the patterns take. */
 const nameLengthMax = 32
@@ -65,13 +68,19 @@ function signOfMore({ body, headers }: Record<string, unknown>): Sign | undefine
   const has = (name: RegExp, value: unknown): Member | undefined =>
     named(members, name).find((member) => member.value === value)
   if (has(moreName, false) || has(lastName, true)) return undefined
-  const found = { cursor: cursorIn(members), flag: has(moreName, true), count: unreachedCountIn(members) }
+  // An empty link says that this is the last page. A total may count items that the caller cannot see.
+  const hasEmptyLink = (has(nextLinkName, null) ?? has(nextLinkName, '')) !== undefined
+  const found = {
+    cursor: cursorIn(members, hasEmptyLink),
+    flag: has(moreName, true),
+    count: hasEmptyLink ? undefined : unreachedCountIn(members),
+  }
   for (const kind of ['cursor', 'flag', 'count'] as const)
     if (found[kind] !== undefined) return { kind, path: found[kind].path }
   return undefined
 }
 
-function cursorIn(members: readonly Member[]): Member | undefined {
+function cursorIn(members: readonly Member[], hasEmptyLink: boolean): Member | undefined {
   const ofPaging = named(members, pagingWords)
   const total = Number(named(members, totalName)[0]?.value ?? Infinity)
   const isToken = ({ value }: Member): boolean =>
@@ -82,8 +91,10 @@ function cursorIn(members: readonly Member[]): Member | undefined {
   const forward = named(ofPaging, forwardWord)
   if (forward.length > 0) return forward.find((each) => (isToken(each) || isNumber(each)) && !isPastEnd(each))
   // An API that gives a way back from the first page gives both positions on every page.
-  if (named(members, backwardName).some(isToken)) return undefined
-  return named(ofPaging, positionWord).find((each) => isToken(each) && !isNumber(each))
+  if (hasEmptyLink || named(members, backwardName).some(isToken)) return undefined
+  return named(ofPaging, positionWord).find(
+    (each) => isToken(each) && !isNumber(each) && !time.test(String(each.value)),
+  )
 }
 
 /** A total can also be a price, and the step can begin at a later page. So it counts only on a page that says it is first. */
