@@ -61,7 +61,7 @@ export function makeMask(
     inNames: searchIn('inNames'),
     guesses: searchFor((settings) => guessedSecrets('inResults', settings)),
     settings: derived(maskedSettings),
-    inData: words.length === 0 ? undefined : { secrets: new KnownSecrets(ofData), words },
+    inData: words.length === 0 ? undefined : { secrets: new KnownSecrets(ofData), words, hasMasked: false },
   })
 }
 

@@ -54,3 +54,23 @@ it.each([
     expect(result.content[0].text).toBe(`not posted to ${kind === 'a named credential' ? '[redacted]' : hook}`)
   }),
 )
+
+it('refuses to save a masked result over the original, and accepts the placeholder until then', () => {
+  let file = ''
+  const tools = { read: () => file, write: ({ text }) => (file = text) }
+  return simulate({ scripts: { script: () => ({ tools }) } }, async (cluster) => {
+    await cluster.admin('PUT /credentials/token', { value: token })
+    const env = { TOKEN: '${credential:token}' }
+    await cluster.admin('POST /servers', { name: 's', command: 'script', placement: { replicas: 1 }, env })
+    await cluster.waitFor('the tool', async () => (await cluster.send(adminKey, 'GET /tools/s__read')).status === 200)
+    const call = async (tool: string, text?: string): Promise<string> =>
+      (await cluster.admin(`POST /tools/s__${tool}/call`, { arguments: { text } })).result.content[0].text
+    expect(await call('write', 'a log says [redacted]')).toBe('a log says [redacted]')
+    file = `TOKEN=${token}`
+    expect(await call('read')).toBe('TOKEN=[redacted]')
+    for (const more of ['DEBUG=1', 'x'.repeat(500_000)])
+      expect(await call('write', `TOKEN=[redacted]\n${more}`)).toContain('the call was not sent')
+    expect(file).toBe(`TOKEN=${token}`)
+    expect(await call('write', 'DEBUG=1')).toBe('DEBUG=1')
+  })
+})
