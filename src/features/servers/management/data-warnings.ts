@@ -38,8 +38,14 @@ export type DataWarningParts = StoredVolumes & {
 export const besideCode = 'it writes files beside its code'
 
 /** For the plan of an update that looks for a newer package. `warnings` are those that the plan has so far. */
-export function newerPackageWarnings({ name, volume }: ConfiguredServer, warnings: readonly string[]): string[] {
-  if (volume || warnings.some(leavesFilesBehind) || !warnings.some((each) => each.startsWith(besideCode))) return []
+export function newerPackageWarnings(
+  before: Pick<ConfiguredServer, 'volume'> | undefined,
+  { name, volume }: Pick<ConfiguredServer, 'name' | 'volume'>,
+  warnings: readonly string[],
+): string[] {
+  // A new volume takes those files in. One that the server has had already does not hold them.
+  const addsVolume = Boolean(volume) && !before?.volume
+  if (addsVolume || warnings.some(leavesFilesBehind) || !warnings.some((each) => each.startsWith(besideCode))) return []
   return [`if there is a newer package, ${unusedFilesText(name, 'the files beside its code', false)}`]
 }
 

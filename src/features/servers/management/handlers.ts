@@ -103,7 +103,8 @@ export function handleServerChanges(
       const { plan, warnings } = await affected.forecast(revision)
       const shown = await preview(queries, name, [...revision.warnings, ...warnings])
       const resolvesAgain = isFloating(revision.server) && asksForLatest(registry, revision)
-      const atRisk = resolvesAgain ? newerPackageWarnings(revision.server, shown.warnings) : []
+      const before = registry.entries.get(name)?.policy
+      const atRisk = resolvesAgain ? newerPackageWarnings(before, revision.server, shown.warnings) : []
       return { ...shown, warnings: [...shown.warnings, ...atRisk], rolloutId: null, plan }
     }
     const changed = await changes.update(name, patch, context)
