@@ -1,3 +1,4 @@
+/** Reads from the token count of a reply whether the endpoint has cut the prompt. */
 import { z } from 'zod'
 import type { ModelReply } from './model.ts'
 
