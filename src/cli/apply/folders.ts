@@ -8,7 +8,6 @@ import path from 'node:path'
 import { commandOf } from '../../config/server-entry.ts'
 import { serverShow } from '../../features/servers/management/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { fingerprintOf } from '../../model/server/fingerprint.ts'
 import { installDefaultOf, losesInstallDefault } from '../../model/server/project-command.ts'
 import { isCommand, uploadKeysOf } from '../../model/server/server-defaults.ts'
 import { hasShippedPython, pendingUpload } from '../../model/server/upload.ts'
@@ -22,10 +21,10 @@ import type { Client } from './requests.ts'
 
 type Entry = Declaration['value']
 type Run = { readonly terminal: Terminal; readonly client: Client; readonly onlyCompares: boolean }
-type Code = { readonly upload: string; readonly fingerprint: string }
+type Stored = { readonly entry: Entry | null; readonly fingerprint?: string | undefined }
 
-/** `keys` are those of the entry's `package`. `unchanged` is null unless the server has these files already. */
-type Folder = { readonly scanned: Scanned; readonly keys: Entry; readonly unchanged: Code | null }
+/** `keys` are those of the entry's `package`. `unchanged` is the server's upload, if it has these files already. */
+type Folder = { readonly scanned: Scanned; readonly keys: Entry; readonly unchanged: string | null }
 
 /** Uploads nothing until every folder has been checked. */
 export async function withFolders(
@@ -67,7 +66,7 @@ async function readFolder({ terminal, client }: Run, { name, value }: Declaratio
   if (!Array.isArray(include) || !include.every((each) => typeof each === 'string'))
     throw mistake('package.include must be a list of paths in the folder, such as [build]')
 
-  const stored = await storedEntry(client, name)
+  const { entry: stored, fingerprint } = await storedServer(client, name)
   const before = uploadKeysOf(stored ?? {})
   const installsUnasked =
     stored === null
@@ -80,8 +79,6 @@ async function readFolder({ terminal, client }: Run, { name, value }: Declaratio
     throw mistake(`${directory} has no file to upload`)
   const contentHash = await reading(terminal, source, () => contentHashOfScan(scanned, terminal.interrupted))
 
-  const upload = String(before?.['upload'])
-  const fingerprint = fingerprintOf(upload, contentHash)
   // As with `server add`, a project that brings its own environment gets no install by default.
   const declinesInstall =
     stored === null && keys['install'] === undefined && hasShippedPython(scanned.tree.entries.keys())
@@ -92,16 +89,17 @@ async function readFolder({ terminal, client }: Run, { name, value }: Declaratio
       ...(include.length > 0 && { include: includedPaths(source) }),
       ...(declinesInstall && { install: false }),
     },
-    unchanged: before?.['fingerprint'] === fingerprint ? { upload, fingerprint } : null,
+    unchanged: fingerprint === contentHash ? String(before?.['upload']) : null,
   }
 }
 
-/** Null for a new server. */
-async function storedEntry(client: Client, name: string): Promise<Entry | null> {
+/** `entry` is null for a new server. */
+async function storedServer(client: Client, name: string): Promise<Stored> {
   try {
-    return (await client.call(serverShow, { name })).definition ?? {}
+    const { definition, uploadFingerprint } = await client.call(serverShow, { name })
+    return { entry: definition ?? {}, fingerprint: uploadFingerprint }
   } catch (error) {
-    if (error instanceof OperatingError && error.code === 'not-found') return null
+    if (error instanceof OperatingError && error.code === 'not-found') return { entry: null }
     throw error
   }
 }
@@ -113,24 +111,23 @@ async function withDigest(
   findings: Findings,
 ): Promise<Declaration> {
   const { scanned, keys, unchanged } = folder
-  const withCode = (code: Code): Declaration => ({
+  const withUpload = (upload: string): Declaration => ({
     ...declaration,
-    value: { ...declaration.value, package: { ...keys, ...code } },
+    value: { ...declaration.value, package: { ...keys, upload } },
   })
-  if (unchanged !== null) return withCode(unchanged)
+  if (unchanged !== null) return withUpload(unchanged)
   const changedFolder = scanned.source.directory
   for (const note of scanned.notes) say(run.terminal, `server ${declaration.name}: ${note}`)
-  if (run.onlyCompares) return { ...withCode({ upload: pendingUpload, fingerprint: pendingUpload }), changedFolder }
+  if (run.onlyCompares) return { ...withUpload(pendingUpload), changedFolder }
   say(run.terminal, `server ${declaration.name}: uploading ${changedFolder}`)
   const sent = await uploadScanned(run, scanned)
   for (const warning of sent.warnings) findings.warn(declaration.locate(warning))
-  const { upload, fingerprint } = sent.keys
-  if (fingerprint === undefined)
+  if (!sent.hasFingerprint)
     throw new OperatingError(
       'upgrade-required',
       declaration.locate('package.upload: a folder needs feature level 13; upgrade every node, or give a digest'),
     )
-  return { ...withCode({ upload, fingerprint }), changedFolder }
+  return { ...withUpload(sent.keys.upload), changedFolder }
 }
 
 const mistake = (message: string): OperatingError => new OperatingError('bad-request', message)

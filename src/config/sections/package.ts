@@ -34,20 +34,14 @@ const settings = z.strictObject({
     expected: 'a list of relative paths inside the uploaded folder, such as [build]',
     test: (text) => /^[^/\0][^\0]*$/.test(text) && !text.split('/').includes('..'),
   }),
-  fingerprint: optionalText({
-    about: "hash of the upload's paths and bytes, which the CLI writes so that apply can skip an unchanged folder",
-    expected: 'the 64 hex digits that an upload has returned',
-    test: isPackageDigest,
-  }),
   install: flag({ default: false, about: "install the upload's dependencies once, with uv or npm, and store them" }),
 })
 
-function withoutUnset({ upload, include, fingerprint, install, ...rest }: z.output<typeof settings>): PackageSettings {
+function withoutUnset({ upload, include, install, ...rest }: z.output<typeof settings>): PackageSettings {
   return {
     ...rest,
     ...(upload !== null && { upload }),
     ...(include.length > 0 && { include }),
-    ...(fingerprint !== null && { fingerprint }),
     ...(install && { install }),
   }
 }

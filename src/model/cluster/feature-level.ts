@@ -130,7 +130,7 @@ export const levelOf = {
   volumesOutliveKeys: 13,
   /** An update records why the version that it replaces has never started. */
   startFailures: 13,
-  /** An entry remembers the fingerprint of its upload, and the paths that it includes. */
+  /** An upload's record has its fingerprint, and an entry remembers the paths that its upload includes. */
   uploadedFolders: 13,
   /** An update may skip the waits of its rollout. */
   quickRollouts: 13,

@@ -71,10 +71,9 @@ function packageOf({ entry, stored }: Omit<Replacement, 'state'>, offered: unkno
   return offered === undefined || wasDeclined ? {} : { package: offered }
 }
 
-/** An entry that names the stored upload only by its digest keeps what the CLI has noted about that upload's folder. */
-function sourceKeysOf(given: Entry, { upload, fingerprint, include }: Entry): Entry {
-  if (given['upload'] !== upload || given['fingerprint'] !== undefined) return {}
-  return { ...(fingerprint !== undefined && { fingerprint }), ...(include !== undefined && { include }) }
+/** An entry that names the stored upload keeps the paths that were included in it. */
+function sourceKeysOf(given: Entry, { upload, include }: Entry): Entry {
+  return given['upload'] === upload && include !== undefined ? { include } : {}
 }
 
 /** Only the `volume` key itself, or another choice of processes, takes a server's volume away or gives it one. */

@@ -8,8 +8,6 @@ export type PackageSettings = {
   readonly upload?: string
   /** Paths that an upload would leave out, and that the CLI sends with each upload of this server. */
   readonly include?: readonly string[]
-  /** Tells `apply` whether a folder has the files of `upload` (fingerprint.ts). */
-  readonly fingerprint?: string
   /** The cluster installs the upload's dependencies once, and stores them. */
   readonly install?: true
   /** A digest of what the entry asks to install, and from where. Absent if nothing is installed. */

@@ -72,7 +72,6 @@ export const serverKeys = {
       installHosts: live,
       timeoutMs: live,
       include: { ...live, level: 13 },
-      fingerprint: { ...live, level: 13 },
     },
   },
   forwardHeaders: { ...code, level: 3 },

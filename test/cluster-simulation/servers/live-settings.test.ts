@@ -93,7 +93,6 @@ it('has a change for every key that needs no new process', () => {
     'package.installHosts',
     'package.timeoutMs',
     'package.include',
-    'package.fingerprint',
   ])
 })
 

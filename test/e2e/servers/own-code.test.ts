@@ -51,10 +51,13 @@ it('applies a folder, and ships it again only after a change', async () => {
   expect(broken).toMatchObject({ code: 1, stderr: expect.stringContaining('is back at version 2') })
   expect(await quorate('apply', edited, '--check')).toMatchObject({ code: 0 })
 
-  // A change of the digest alone, as from the dashboard, leaves the fingerprint of the edited folder in the entry.
+  // Whoever changes the upload cannot claim that it has the files of the folder.
+  const { uploadFingerprint } = await shown('notes')
   const { versions } = (await api(running(), 'GET /servers/notes/versions')).body
   const { upload } = versions[0].definition.package
   expect(await quorate('server', 'update', 'notes', '--set', `package.upload="${upload}"`)).toMatchObject({ code: 0 })
+  const claimed = await quorate('server', 'update', 'notes', '--set', `package.fingerprint="${uploadFingerprint}"`)
+  expect(claimed).toMatchObject({ code: 2, stderr: expect.stringContaining('unknown key') })
   expect(await quorate('apply', edited, '--check')).toMatchObject({ code: 1 })
 
   writeFileSync(path.join(edited, 'z.yaml'), 'groups: { empty: {} }')
@@ -75,6 +78,21 @@ it.each([
   const { code: exitCode, stderr } = await quorate('apply', path.join(folder, 'z.yaml'))
   expect([exitCode, stderr]).toEqual([2, expect.stringContaining(message)])
   expect(stderr).not.toContain('uploaded')
+})
+
+it('uploads no .env file that only the stored entry names', async () => {
+  const upload = ['shared', '--upload', directoryWith({ ...project(1), '.env': 'TOKEN=secret' })]
+  const added = await quorate('server', 'add', ...upload, '--include', 'build', '--', 'node', 'build/main.mjs')
+  expect(added).toMatchObject({ code: 0 })
+  for (const file of ['./.env/.', '.env']) {
+    const changed = await quorate('server', 'update', 'shared', '--set', `package.include=[build, ${file}]`)
+    expect(changed).toMatchObject({ code: 0 })
+    const { code: exitCode, stderr } = await quorate('server', 'update', ...upload)
+    expect([exitCode, stderr]).toEqual([2, expect.stringContaining(`add --include build --include ${file},`)])
+    expect(stderr).not.toMatch(/^uploaded/m)
+  }
+  const named = await quorate('server', 'update', ...upload, '--include', 'build', '--include', '.env', '--force')
+  expect(named).toMatchObject({ code: 0, stderr: expect.stringContaining('uploaded 3 files') })
 })
 
 it('deploys each edit until it is interrupted, and keeps the last good version and its data', async () => {
@@ -100,7 +118,7 @@ it('deploys each edit until it is interrupted, and keeps the last good version a
     mkdirSync(path.join(directory, 'build'))
     writeFileSync(path.join(directory, 'build/main.mjs'), text)
   }
-  await prints(/watching/)
+  await prints(/included by the server's package.include: "build"\n[^]*watching/)
   build(code(2))
   await prints(/version 2 of server edited serves after/)
   expect(await answer()).toEqual([2, 'mine'])

@@ -18,7 +18,9 @@ type Sender = { readonly terminal: Terminal; readonly client: Pick<ApiClient, 'c
 
 /** `keys` are those of the entry's `package`. Below feature level 13, it has only `upload`. */
 export type Sent = {
-  readonly keys: { readonly upload: string; readonly fingerprint?: string; readonly include?: readonly string[] }
+  readonly keys: { readonly upload: string; readonly include?: readonly string[] }
+  /** False below feature level 13. */
+  readonly hasFingerprint: boolean
   readonly hasEnvironment: boolean
   /** The node's, which the caller prints. */
   readonly warnings: readonly string[]
@@ -90,6 +92,7 @@ async function send({ terminal, client }: Sender, file: string, { entry, install
   })
   const { digest, fingerprint, bytes, files, warnings, hasEnvironment = false } = uploaded
   say(terminal, `uploaded ${counted(files, 'file')} (${sizeText(bytes)}) as ${digest.slice(0, 12)}`)
-  const remembered = fingerprint === undefined ? {} : { fingerprint, ...(include.length > 0 && { include }) }
-  return { keys: { upload: digest, ...remembered }, hasEnvironment, warnings }
+  const hasFingerprint = fingerprint !== undefined
+  const keys = { upload: digest, ...(hasFingerprint && include.length > 0 && { include }) }
+  return { keys, hasFingerprint, hasEnvironment, warnings }
 }

@@ -1,13 +1,15 @@
 /** The `--upload` option of `server add` and `server update`. */
 import { stat } from 'node:fs/promises'
+import path from 'node:path'
 import type { Command } from 'commander'
 import { serverShow } from '../../../features/servers/management/operations.ts'
+import { quotedPath } from '../../../features/servers/volumes/core/image.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { installDefaultOf, losesInstallDefault } from '../../../model/server/project-command.ts'
 import { isCommand, uploadKeysOf } from '../../../model/server/server-defaults.ts'
 import { isEnvFile, uploadLimits } from '../../../model/server/upload.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { say, warn } from '../../printers/terminal.ts'
+import { say, shellWord, warn } from '../../printers/terminal.ts'
 import { obstacleToFallback, sayDeclined } from './install-fallback.ts'
 import type { ServerInvocation } from './server.ts'
 import type { Source } from './upload-directory.ts'
@@ -142,7 +144,10 @@ async function withInstall<Given extends Entry>(
   return { ...given, package: { ...packageOf(given), install } }
 }
 
-/** `--include` replaces the paths that the entry has. */
+/**
+ * `--include` replaces the paths that the entry has. Somebody else may have written those, so they never send a `.env`
+ * file of this user.
+ */
 export function sourceOf(
   { options }: ServerInvocation,
   directory: string,
@@ -153,10 +158,18 @@ export function sourceOf(
   const keys = { ...(stored && { install: false, ...packageOf(stored) }), ...packageOf(given) } as Entry
   const installsByDefault = keys['install'] === undefined && installDefaultOf(entry) === true
   const { include } = options as UploadOptions
+  const paths = include ?? [keys['include'] ?? []].flat().map(String)
+  const isRemembered = include === undefined && packageOf(given)['include'] === undefined
+  const envFile = paths.find((each) => isEnvFile(path.basename(path.normalize(each))))
+  if (isRemembered && envFile !== undefined)
+    throw mistake(
+      `package.include names ${quotedPath(envFile)}, which is uploaded only if you name it yourself; if yours holds no secret, add ${paths.map((each) => `--include ${shellWord(each)}`).join(' ')}, or else give --include only the other paths, or --set package.include=null`,
+    )
   return {
     directory,
     entry,
-    include: include ?? [keys['include'] ?? []].flat().map(String),
+    include: paths,
+    isRemembered,
     includeOption: include === undefined && keys['include'] ? 'package.include' : '--include',
     installs: keys['install'] === true || installsByDefault,
     installsByDefault,

@@ -105,9 +105,9 @@ class Watch {
     this.#sayOnce(say, scanned.notes)
     this.#sayOnce(warn, scanned.warnings)
 
-    const { keys, warnings } = await uploadScanned(invocation, scanned)
+    const { keys, hasFingerprint, warnings } = await uploadScanned(invocation, scanned)
     this.#sayOnce(warn, warnings)
-    if (keys.fingerprint === undefined)
+    if (!hasFingerprint)
       throw new OperatingError('upgrade-required', '--watch needs feature level 13; upgrade every node first')
     const given = this.#flags['package']
     const change = { ...this.#flags, package: { ...(isObject(given) && given), ...keys }, quick: true }

@@ -24,6 +24,8 @@ export type Source = {
   readonly include: readonly string[]
   /** How the user names an included path, for messages. Default: `--include`. */
   readonly includeOption?: '--include' | 'package.include'
+  /** The paths come from the stored entry, so the user may not know of them. */
+  readonly isRemembered?: boolean
   readonly entry: Entry
   /** The cluster will install the upload's dependencies. */
   readonly installs?: boolean
@@ -78,7 +80,11 @@ export async function scanForUpload(
   ]
   const ignored =
     rules.ignored.length > 0 ? [`left out by Git's ignore rules: ${namesOf(rules.ignored.map(quotedPath))}`] : []
-  return { source, tree, notes: [...ignored, ...envFilesLeftOut(envFiles, includeOption)], warnings }
+  const remembered =
+    source.isRemembered && included.length > 0
+      ? [`included by the server's package.include: ${source.include.map(quotedPath).join(', ')}`]
+      : []
+  return { source, tree, notes: [...remembered, ...ignored, ...envFilesLeftOut(envFiles, includeOption)], warnings }
 }
 
 export const contentHashOfScan = ({ source, tree }: Scanned, signal: AbortSignal): Promise<string> =>

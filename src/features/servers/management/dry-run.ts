@@ -7,7 +7,7 @@ import type { Revision } from '../registry/revisions.ts'
 import { maskDefinition } from '../registry/masking.ts'
 import type { ServerViewParts } from './views.ts'
 import { subjectOf } from '../rollout/controller.ts'
-import { shownPaths, valueAt } from '../rollout/core/differences.ts'
+import { changedPaths, valueAt } from '../rollout/core/differences.ts'
 import { observer } from '../rollout/core/observe.ts'
 import { stopsFirst } from '../registry/during-update.ts'
 import type { UpdatePlan } from '../rollout/operations.ts'
@@ -25,7 +25,7 @@ export function planUpdate(
   const next = registry.entryOf(revision.registration)
   const from = maskDefinition(entry.name, stored)
   const to = maskDefinition(entry.name, written)
-  const changes = shownPaths(stored, written).map((path) => ({
+  const changes = changedPaths(stored, written).map((path) => ({
     key: path.join('.'),
     from: valueAt(from, path) ?? null,
     to: valueAt(to, path) ?? null,

@@ -139,6 +139,10 @@ export const serverShow = defineOperation({
   output: () =>
     server.extend({
       definition: jsonMap.nullable().describe('The entry with its secrets masked.'),
+      uploadFingerprint: z
+        .string()
+        .optional()
+        .describe('That of the upload which `definition` names, if it was sent at feature level 13 or later.'),
       revision: z.int().nullable().describe('Changes with the definition. Null unless the server was registered.'),
       problems: z
         .array(z.object({ node: z.string(), message: z.string() }))

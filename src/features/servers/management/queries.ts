@@ -30,6 +30,7 @@ import {
   unknownFallbacks,
 } from './warnings.ts'
 import { hasDocument } from '../../../model/server/http-api.ts'
+import { uploadKeysOf } from '../../../model/server/server-defaults.ts'
 
 /** Answers questions about servers from this node's state, with diagnostics from the nodes that run them. */
 export class ServerQueries {
@@ -131,6 +132,7 @@ export class ServerQueries {
             ...(this.#parts.hasAuthentication() ? sharedProcess(entry, registry.state.featureLevel) : []),
           ]
     const record = this.#parts.volumes.get(name)
+    const upload = registry.packages?.tables.uploads.get(String(uploadKeysOf(definition ?? {})?.['upload']))
     const rollout = withReplacements(entry, replacements, () => view.rollout.unconfirmed ?? [])
     // Users stay on a replaced process only until their new one is ready. Sessions may stay for long.
     const isReplacing = [...replacements.values()].some(
@@ -156,6 +158,7 @@ export class ServerQueries {
       processes,
       ...loads.get(name),
       definition,
+      ...(upload?.fingerprint && { uploadFingerprint: upload.fingerprint }),
       revision,
       updating,
       problems: [...listProblems, ...entryProblems, ...stuckReplicas(entry, replacements)],

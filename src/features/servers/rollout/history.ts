@@ -7,7 +7,7 @@ import { maskDefinition } from '../registry/masking.ts'
 import { openEntry } from '../registry/registration.ts'
 import type { Registry } from '../registry/registry.ts'
 import { historyOf, type Version, type VersionStatus } from '../registry/state/versions.ts'
-import { shownPaths } from './core/differences.ts'
+import { changedPaths } from './core/differences.ts'
 import type { serverHistory } from './operations.ts'
 import { failureText } from './views.ts'
 
@@ -28,7 +28,7 @@ export function historyView(
     const earlier = packageStatuses.get(replaces)
     const packageStatus = packageStatuses.get(version)
     const [before = null, entry = null] = [entries.get(replaces), entries.get(version)]
-    const keys = before === null || entry === null ? [] : shownPaths(before, entry).map((path) => path.join('.'))
+    const keys = before === null || entry === null ? [] : changedPaths(before, entry).map((path) => path.join('.'))
     const isResolvedAnew = earlier?.stored && packageStatus?.stored && earlier.stored !== packageStatus.stored
     return {
       version,

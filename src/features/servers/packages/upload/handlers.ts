@@ -5,7 +5,6 @@ import type { BlobStore } from '../../../../blobs/store.ts'
 import { levelOf } from '../../../../model/cluster/feature-level.ts'
 import { callerKeys } from '../../../../model/identity/caller.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
-import { fingerprintOf } from '../../../../model/server/fingerprint.ts'
 import type { OperationRegistry } from '../../../../operations/registry.ts'
 import type { ModuleHandle } from '../../../../state/module-handle.ts'
 import type { Clock } from '../../../../std/clock.ts'
@@ -60,16 +59,15 @@ export function handleUploads(operations: OperationRegistry, parts: UploadParts)
         const { stored, contentHash, ...facts } = await disk.receiveUpload(archive, options, (packed) =>
           blobs.write(uploadPrefix, packed),
         )
-        const upload = { digest: stored.key.slice(uploadPrefix.length), bytes: stored.bytes }
+        const upload = {
+          digest: stored.key.slice(uploadPrefix.length),
+          bytes: stored.bytes,
+          ...(state.featureLevel >= levelOf.uploadedFolders && { fingerprint: contentHash }),
+        }
         unpin = blobs.pin([stored.key])
         await blobs.replicate(stored)
         await state.propose('addUploadBy', { ...upload, by: callerKeys.author(request) ?? '' }, { timeoutMs })
-        const hasFingerprint = state.featureLevel >= levelOf.uploadedFolders
-        return {
-          ...upload,
-          ...facts,
-          ...(hasFingerprint && { fingerprint: fingerprintOf(upload.digest, contentHash) }),
-        }
+        return { ...upload, ...facts }
       } finally {
         unpin?.()
         await remove(workspace)

@@ -82,7 +82,14 @@ export type Refresh = {
 }
 
 type Upload = { readonly digest: string; readonly bytes: number }
-type StoredUpload = { readonly bytes: number; readonly at: number; readonly by?: readonly string[] }
+/**
+ * A digest also depends on permissions and on zlib, so `apply` compares a folder with the `fingerprint`, which is the
+ * upload's content hash. It is no key of an entry, because an operator could then pass off their own code as the folder
+ * that an admin applies. Only from `levelOf.uploadedFolders`.
+ */
+type Fingerprint = { readonly fingerprint?: string }
+type SentUpload = Upload & Fingerprint & { readonly by: string }
+type StoredUpload = Fingerprint & { readonly bytes: number; readonly at: number; readonly by?: readonly string[] }
 
 const uploadersMax = 64
 
@@ -168,9 +175,10 @@ export const packagesState = defineModule({
     },
     /** The blob `uploadKey(digest)` must be on a majority already. */
     addUpload: ({ tables, time }, { digest, bytes }: Upload): null => saveUpload(tables, digest, { bytes, at: time }),
-    addUploadBy({ tables, time }, { digest, bytes, by }: Upload & { readonly by: string }): null {
+    addUploadBy({ tables, time }, { digest, bytes, by, fingerprint }: SentUpload): null {
       const others = (tables.uploads.get(digest)?.by ?? []).filter((each) => each !== by)
-      return saveUpload(tables, digest, { bytes, at: time, by: [...others, by].slice(-uploadersMax) })
+      const senders = [...others, by].slice(-uploadersMax)
+      return saveUpload(tables, digest, { bytes, at: time, by: senders, ...(fingerprint && { fingerprint }) })
     },
     collect({ tables }, garbage: Garbage): null {
       for (const name of ['resolutions', 'jobs', 'holdings'] as const)

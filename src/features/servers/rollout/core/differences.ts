@@ -10,13 +10,6 @@ export function changedPaths(before: unknown, after: unknown): string[][] {
   return keys.flatMap((key) => changedPaths(valueAt(a, [key]), valueAt(b, [key])).map((path) => [key, ...path]))
 }
 
-/** As `changedPaths`, for people. A new upload always has a new fingerprint, so that is not named beside it. */
-export function shownPaths(before: unknown, after: unknown): string[][] {
-  const paths = changedPaths(before, after)
-  const hasNewUpload = paths.some((path) => path.join('.') === 'package.upload')
-  return paths.filter((path) => !hasNewUpload || path.join('.') !== 'package.fingerprint')
-}
-
 export function valueAt(entry: unknown, path: readonly string[]): unknown {
   return path.reduce((value, key) => (isObject(value) && Object.hasOwn(value, key) ? value[key] : undefined), entry)
 }
