@@ -122,6 +122,41 @@ describe('server add --catalog', () => {
     expect(JSON.stringify(catalog.seen)).not.toMatch(/key-of-the-cluster|hunter2/)
   })
 
+  it.each([
+    [
+      'in a secret header',
+      { name: 'X-A', value: 'a {x}', isSecret: true, variables: { x: { isRequired: true } } },
+      'x',
+    ],
+    ['that only its name marks', { name: 'X-Api-Key', isRequired: true }, 'X-Api-Key'],
+  ])('shows no input %s', async (_case, header, input) => {
+    const body = published({ remotes: [{ url: 'https://db.example.org/mcp', headers: [header] }] })
+    const { stderr } = await (await setUp({ [versionRoute()]: { body } })).add(id, '--input', `${input}=hunter2`)
+    expect(stderr).toMatch(/header: .*\[redacted\]\n/)
+    expect(stderr).not.toContain('hunter2')
+  })
+
+  it('shows a switch only if it would be given, and lets no spaces hide a line', async () => {
+    const packageArguments = [
+      { type: 'named', name: '--use-token', format: 'boolean' },
+      { type: 'positional', value: 'a   \u3000b' },
+    ]
+    const { add } = await setUp({ [versionRoute()]: { body: published({ packages: [{ ...npm, packageArguments }] }) } })
+    const { stderr } = await add(id, '--input', 'use-token=false')
+    expect(stderr).toContain("command: npx -y pg@1.0.0 'a \\u{20}\\u{20}\\u{3000}b'\n")
+  })
+
+  it("quotes the publisher's names in the flags that it suggests, and keeps them on one line", async () => {
+    const environmentVariables = [{ name: 'A$(id)\n\u001B', isRequired: true }]
+    const packageArguments = [{ type: 'positional', valueHint: 'data dir', isRequired: true }]
+    const remotes = [{ url: 'https://a.example.org' }, { url: 'https://b.example.org?a&b' }]
+    const body = published({ packages: [{ ...npm, environmentVariables, packageArguments }], remotes })
+    const { add } = await setUp({ [versionRoute()]: { body } })
+    expect((await add(id)).stderr).toContain("give --from 'https://b.example.org?a&b' or --from npm\n")
+    const { stderr } = await add(id, '--from', 'npm')
+    expect(stderr).toContain("needs --input 'data dir=VALUE' -e 'A$(id)\uFFFD\uFFFD=VALUE'\n")
+  })
+
   it('shows the URL of a remote, and why it is deprecated', async () => {
     const remotes = [{ type: 'streamable-http', url: 'https://db.example.org/mcp' }]
     const body = published({ remotes }, { status: 'deprecated', statusMessage: 'Use 2.0' })

@@ -7,7 +7,7 @@ import { namesLoopback } from '../../model/hosts.ts'
 import type { ListenSettings } from '../../model/server/listen.ts'
 import { isObject } from '../../std/is-object.ts'
 import { containerEntry, containerNote } from './container.ts'
-import type { Settings, Translation } from './settings.ts'
+import { flagText, type Settings, type Translation } from './settings.ts'
 
 type Source = 'remote' | 'npm' | 'pypi' | 'oci'
 
@@ -53,7 +53,8 @@ export function entryFromServerJson(document: unknown, settings: Settings, optio
         : packageEntry(part, part.version ?? parsed.data.version, values)
   settings.check()
   const others = from === undefined || from === source ? alternativesTo(chosen, choices) : []
-  const hint = others.length > 0 ? `; for another, give ${others.map((each) => `--from ${each}`).join(' or ')}` : ''
+  const hint =
+    others.length > 0 ? `; for another, give ${others.map((each) => flagText('--from', each)).join(' or ')}` : ''
   const note = `using the ${source} entry ${name} of server.json${hint}`
   return { entry, notes: source === 'oci' ? [note, containerNote] : [note] }
 }
@@ -148,7 +149,7 @@ const packageNames = /^(?:@[\w~-][\w.~-]*\/)?\w[\w.~-]*$/
 const exactVersions = { npm: /^v?\d+\.\d+\.\d+(?:[-+][\w.+-]+)?$/, pypi: /^v?\d(?!.*\.x\b)[\w.!+-]*$/ }
 
 function remoteEntry(given: Remote, values: Values): Record<string, unknown> {
-  const headers = values.named(given.headers, (name) => `-H '${name}: VALUE'`)
+  const headers = values.named(given.headers, (name) => flagText('-H', `${name}: VALUE`))
   return { url: values.fill(given.url, given.variables), ...(given.type === 'sse' && { type: 'sse' }), headers }
 }
 
@@ -171,7 +172,7 @@ function packageEntry(given: Package, version: string, values: Values): Record<s
     `${identifier}@${version}`,
     ...values.arguments(given.packageArguments),
   ]
-  const env = values.named(given.environmentVariables, (name) => `-e ${name}=VALUE`)
+  const env = values.named(given.environmentVariables, (name) => flagText('-e', `${name}=VALUE`))
   return { command: isNpm ? 'npx' : 'uvx', args, env, ...(!isStdio && { listen: listenOf(given, values) }) }
 }
 
@@ -200,7 +201,7 @@ function imageEntry(given: Package, values: Values, provided: readonly string[])
   const prefix = hasHost || host === '' || /(?:^|\.)docker\.(?:io|com)$/.test(host) ? '' : `${host}/`
   const tag = /[:@][^/]*$/.test(identifier) || !version ? '' : `${version.startsWith('sha256:') ? '@' : ':'}${version}`
   const options = values.arguments(given.runtimeArguments).filter((word) => word !== identifier)
-  const env = values.named(given.environmentVariables, (name) => `-e ${name}=VALUE`)
+  const env = values.named(given.environmentVariables, (name) => flagText('-e', `${name}=VALUE`))
   const args = values.arguments(given.packageArguments)
   return containerEntry({ image: prefix + identifier + tag, options, env, provided, args }, values.settings)
 }
@@ -235,11 +236,12 @@ class Values {
     })
   }
 
-  /** Braces that name no declared variable stay as they are. */
-  fill(template: string, declared: Input['variables']): string {
-    return this.settings.fill(template, variable, (name) =>
-      Object.hasOwn(declared, name) ? (this.#valueOf({ ...declared[name], isRequired: true }, name) ?? '') : undefined,
-    )
+  /** Braces that name no declared variable stay as they are. The variables of a secret are secrets too. */
+  fill(template: string, declared: Input['variables'], isSecret?: boolean): string {
+    return this.settings.fill(template, variable, (name) => {
+      if (!Object.hasOwn(declared, name)) return undefined
+      return this.#valueOf({ ...declared[name], isRequired: true, ...(isSecret && { isSecret }) }, name) ?? ''
+    })
   }
 
   /** Makes the inputs that a package's URL refers to required, because the node must know the port. */
@@ -288,7 +290,7 @@ class Values {
     const unknown = Object.entries(declared).filter(
       ([key, facts]) => own(key) === undefined && facts.isRequired !== true,
     )
-    if (unknown.length === 0 || isRequired === true) return this.fill(template, declared)
+    if (unknown.length === 0 || isRequired === true) return this.fill(template, declared, isSecret)
     for (const [key, facts] of Object.entries(declared)) this.settings.take({ ...facts, name: key, isRequired: false })
     return undefined
   }

@@ -4,6 +4,7 @@
  * once.
  */
 import { OperatingError } from '../../model/operating-error.ts'
+import { shellWord } from '../../std/text/shell-word.ts'
 
 export type Setting = {
   readonly name: string
@@ -26,6 +27,9 @@ export type Declared = {
   /** How the command line gives it. Default: with `--input`. */
   readonly flag?: string | undefined
 }
+
+/** Users paste a message's flags into a shell, and a stranger has chosen the names in them. So the value is quoted. */
+export const flagText = (option: string, value: string): string => `${option} ${shellWord(value)}`
 
 /** Thrown once all that is missing is known, so that a caller can ask for it and try again. */
 export class MissingSettings extends OperatingError {}
@@ -57,7 +61,7 @@ export class Settings {
   }
 
   /** Records the setting, and returns the user's values or else the file's. */
-  take({ name, defaults = [], flag = `--input ${name}=VALUE`, ...facts }: Declared): string[] {
+  take({ name, defaults = [], flag = flagText('--input', `${name}=VALUE`), ...facts }: Declared): string[] {
     const { description = '', isRequired = false, isSecret = false, isList = false } = facts
     const given = this.given(name)
     const isMissing = isRequired && given.length + defaults.length === 0
@@ -98,8 +102,10 @@ export class Settings {
     throw new MissingSettings('bad-request', this.invalid(`it needs ${[...this.#missing].join(' ')}${hint}`).message)
   }
 
+  /** The reason may quote the file, which must not add lines to the message or control a terminal. */
   invalid(reason: string): OperatingError {
-    return new OperatingError('bad-request', `cannot use this ${this.#kind}: ${reason}`)
+    const plain = reason.replaceAll(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, '\uFFFD')
+    return new OperatingError('bad-request', `cannot use this ${this.#kind}: ${plain}`)
   }
 }
 

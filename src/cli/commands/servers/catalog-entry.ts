@@ -5,7 +5,7 @@
 import { readServerFile, type ServerFile } from '../../../config/server-files/read.ts'
 import type { Setting } from '../../../config/server-files/settings.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { redacted, redactText } from '../../../model/secrets.ts'
+import { isSecretName, redacted, redactText } from '../../../model/secrets.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { say, shellWord, warn, type Terminal } from '../../printers/terminal.ts'
 import { requireConsent, type Consent } from '../../question.ts'
@@ -70,9 +70,14 @@ function publisherOf(id: string): string {
     : `the GitHub account ${account}`
 }
 
+/** Many publishers mark no secret, so a name counts too. `true` and `false` stay, because they decide on a switch. */
 function withoutSecrets(inputs: ServerFile['inputs'], settings: readonly Setting[]): ServerFile['inputs'] {
-  const isSecret = (name: string): boolean => settings.some((each) => each.name === name && each.isSecret)
-  return inputs.map(([name, value]) => [name, isSecret(name) ? redacted : redactText(value)])
+  const isSecret = (name: string): boolean =>
+    isSecretName(name) || settings.some((each) => each.name === name && each.isSecret)
+  return inputs.map(([name, value]) => [
+    name,
+    isSecret(name) && !['true', 'false'].includes(value) ? redacted : redactText(value),
+  ])
 }
 
 /** Everything that the publisher decides. A variable such as NODE_OPTIONS can run code too. Nothing is shortened. */
@@ -88,10 +93,13 @@ function linesOf({ url, headers, command, args, env, listen, sandbox }: Entry): 
   ]
 }
 
-/** Shows invisible characters as escapes, so that the line is what would run. */
+/**
+ * Shows invisible characters as escapes, so that the line is what would run. A second space in a row counts as one,
+ * because many spaces could push the start of a line off the screen, and make its end look like a line of its own.
+ */
 function visible(line: string): string {
   return line.replaceAll(
-    /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu,
+    /[\p{Cc}\p{Cf}\p{Default_Ignorable_Code_Point}]|[^\S ]|(?<= ) /gu,
     (character) => `\\u{${character.codePointAt(0)?.toString(16)}}`,
   )
 }
