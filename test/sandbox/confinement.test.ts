@@ -334,6 +334,17 @@ describe('registered entries', () => {
     expect(await read('bounded', at('shared/c.txt'))).toBe('shared')
   })
 
+  it.each([
+    ['a volume for each user', { volume: { home: true, per: 'principal' }, isolation: 'principal' }],
+    ['no volume', { volume: false }],
+  ])("names a file of the node's home that a server with %s misses in its own", async (_, keys) => {
+    const name = keys.volume ? 'misses-in-volume' : 'misses-in-home'
+    await register(name, { ...keys, command: 'sh', args: ['-c', 'echo "not found: $HOME/.gitconfig" >&2; exit 1'] })
+    const { replicas } = await serverWhen(node, name, (server) => server.replicas[0]?.reason?.includes('exited'))
+    expect(replicas[0].reason).toContain('the sandbox hides ~/.gitconfig')
+    await api(node, `DELETE /servers/${name}`)
+  })
+
   it('keeps links, cwd, scripts and variables within registry.allowPaths', async () => {
     symlinkSync(at('notes'), at('shared/link'))
     await register('by-link', { sandbox: { read: [at('shared/link')] } })

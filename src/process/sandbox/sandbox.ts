@@ -98,7 +98,6 @@ export class Sandbox implements Confinement {
 
   /** Also reports the refusal behind an exit, so that the status names the command that ends it. */
   denialIn(lines: readonly string[]): string | null {
-    const { dataDir } = this.#host
     const cwd = path.resolve(this.#options.link.cwd ?? '.')
     const isOffline = this.#settings.network !== 'host'
     this.#network?.checkFailures()
@@ -107,7 +106,9 @@ export class Sandbox implements Confinement {
     const facts = { cwd, privatePaths: this.#privatePaths(), isOffline, refusedHost, isHostPrivate, named }
     const failure = { params: '', answer: lines.join('\n') }
     const toRead = (target: string): Refusal => ({ kind: 'read', target, isAllowable: true })
-    const missed = missedInHome(lines, homeOf(dataDir, this.#options.server), facts)
+    const { server, link } = this.#options
+    const volume = server.volume?.home ? link.env[volumeVariable] : undefined
+    const missed = missedInHome(lines, volume ?? homeOf(this.#host.dataDir, server), facts)
     const inHome = missed === undefined ? credentialRefusals(failure, this.#settings) : [toRead(missed)]
     const hidden = hiddenFile(lines, facts)?.path
     // A path that the entry names was reported at the start.
