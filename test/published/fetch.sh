@@ -3,7 +3,7 @@
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 cd "$PUBLISHED_DIR"
-[ -d conda ] || micromamba create -y -q -p "$PWD/conda" -c conda-forge python=3.12 pip uv nodejs=24 postgresql
+[ -d conda ] || micromamba create -y -q -p "$PWD/conda" -c conda-forge python=3.12 pip uv nodejs=24 postgresql git
 while read -r registry name version; do
   folder="packages/${name//\//+}@$version"
   [ -d "$folder" ] && continue

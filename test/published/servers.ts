@@ -217,6 +217,8 @@ export const serversWith = (shared: string): Record<string, Published> => ({
     }),
     calls: [['jira_get_issue', { issue_key: 'PROJ-1' }]],
     steps: [],
+    // It does not start with version 0.6.7 of markdown-to-confluence.
+    fails: /cannot import name 'markdown_to_html'/,
   },
   word: {
     ...uvx('--from office-word-mcp-server word_mcp_server'),
