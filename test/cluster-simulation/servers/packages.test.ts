@@ -178,3 +178,12 @@ it.each(seeds)('runs the package of its version through crashes, lost disks and 
     }
   }),
 )
+
+it('begins to install on a host of the server as soon as that has its replica', () =>
+  withPackage(1, { placement: { replicas: 1 } }, async ({ cluster, settle }) => {
+    await settle()
+    await cluster.admin('POST /servers', { name: 't', command: 'npx', args: ['t'], package: true })
+    await cluster.time.sleep(400)
+    const started = cluster.lines.filter(({ event }) => event === 'package-install-started')
+    expect(started.map(({ fields }) => fields.server)).toContain('t')
+  }))

@@ -111,6 +111,11 @@ export class PackageAgent {
     this.#loop.trigger(10)
   }
 
+  /** Whether this node is letting time pass before it acts, as it does before it claims the job of another's server. */
+  get isWaiting(): boolean {
+    return this.#seenAt.size > 0
+  }
+
   /** A spare copy may have been used up. */
   recheck(): void {
     for (const held of this.#held.values()) held.checkAt = 0
