@@ -9,6 +9,7 @@ import type { View } from '../../../operations/operation.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { pause } from '../../../std/pause.ts'
 import { sizeText } from '../../../std/text/bytes.ts'
+import { pollDelayMs } from '../../poll-delay.ts'
 import { withProgressLine } from '../../printers/progress-line.ts'
 import { oneLine, say } from '../../printers/terminal.ts'
 import type { ServerInvocation } from './server.ts'
@@ -22,7 +23,6 @@ export type PackageOptions = {
   readonly installHost?: readonly string[]
 }
 
-const pollMs = 200
 const changesShownMax = 30
 
 export function takesPackage(command: Command): Command {
@@ -69,6 +69,7 @@ export async function followInstall(
 ): Promise<{ server: Server; failed: InstallView | null }> {
   let server = first
   let shown = ''
+  const startedAt = performance.now()
   const isAwaited = (): boolean => server.updating && Boolean(server.install) && server.install?.error === null
   if (!isAwaited()) return { server, failed: null }
   await withProgressLine(terminal, async (show) => {
@@ -80,7 +81,7 @@ export async function followInstall(
         say(terminal, (shown = line))
       }
       show(`    ${output.at(-1) ?? ''}`)
-      await pause(pollMs, { signal: terminal.interrupted })
+      await pause(pollDelayMs(startedAt), { signal: terminal.interrupted })
     }
   })
   return { server, failed: server.install?.error ? server.install : null }

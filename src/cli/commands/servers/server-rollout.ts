@@ -4,6 +4,7 @@ import { serverHistory, type RolloutView } from '../../../features/servers/rollo
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { View } from '../../../operations/operation.ts'
 import { pause } from '../../../std/pause.ts'
+import { pollDelayMs } from '../../poll-delay.ts'
 import { onward, wholeNumberOption } from '../../command.ts'
 import { printJson } from '../../printers/printers.ts'
 import { printHistory, printPlan, sayToolChange } from '../../printers/rollout-printers.ts'
@@ -35,7 +36,6 @@ type Server = View<typeof serverShow.output>
 /** `version` is the server's version when the rollout began. `warnings` have been printed already. */
 type Started = { readonly rolloutId: number; readonly version: number | null; readonly warnings?: readonly string[] }
 
-const pollMs = 200
 const settleWaitMs = 120_000
 
 async function history({ terminal, client, report, name }: ServerInvocation): Promise<void> {
@@ -74,11 +74,12 @@ export async function followRollout(invocation: ServerInvocation, started: Start
   const { terminal, client, name } = invocation
   let { server } = await followInstall(invocation, await client.call(serverShow, { name }))
   let shown = ''
+  const startedAt = performance.now()
   while (server.rollout.status === 'running' || isBehind(server, started)) {
     const { updated, total, reason } = server.rollout
     const progress = oneLine(`  ${updated} of ${total} updated; ${reason}`)
     if (total > 0 && progress !== shown && !isBehind(server, started)) say(terminal, (shown = progress))
-    await pause(pollMs, { signal: terminal.interrupted })
+    await pause(pollDelayMs(startedAt), { signal: terminal.interrupted })
     server = await client.call(serverShow, { name })
   }
   const { rollout } = server
@@ -132,11 +133,12 @@ export function isBehind({ rollout, version }: Server, started: Started): boolea
 
 /** Waits up to `settleWaitMs` for the server to settle. After a rollback, an exclusive server has to start again. */
 export async function settled({ terminal, client, name }: ServerInvocation): Promise<Server> {
-  const deadline = performance.now() + settleWaitMs
+  const startedAt = performance.now()
+  const deadline = startedAt + settleWaitMs
   for (;;) {
     const server = await client.call(serverShow, { name })
     if ((!server.updating && isSettled(server)) || performance.now() >= deadline) return server
-    await pause(pollMs, { signal: terminal.interrupted })
+    await pause(pollDelayMs(startedAt), { signal: terminal.interrupted })
   }
 }
 

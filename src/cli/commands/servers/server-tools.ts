@@ -3,12 +3,12 @@ import type { ServerView } from '../../../features/servers/management/operations
 import { serverHistory } from '../../../features/servers/rollout/operations.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { pause } from '../../../std/pause.ts'
+import { pollDelayMs } from '../../poll-delay.ts'
 import { onward } from '../../command.ts'
 import { sayToolChange } from '../../printers/rollout-printers.ts'
 import { say } from '../../printers/terminal.ts'
 import type { ServerInvocation } from './server.ts'
 
-const pollMs = 200
 /** A node records the tools just after the rollout has ended. */
 const recordWaitMs = 5000
 
@@ -18,7 +18,8 @@ export async function sayToolsOfVersion(
   { version, isServing }: Pick<ServerView, 'version' | 'isServing'>,
 ): Promise<void> {
   if (!version || version === 1 || !isServing) return
-  const deadline = performance.now() + recordWaitMs
+  const startedAt = performance.now()
+  const deadline = startedAt + recordWaitMs
   while (performance.now() < deadline && !terminal.interrupted.aborted) {
     const history = await client.call(serverHistory, { name }).catch((error: unknown) => {
       if (error instanceof OperatingError) return null
@@ -33,7 +34,7 @@ export async function sayToolsOfVersion(
       if (change !== undefined) sayToolChange(terminal, name, change, names)
       return
     }
-    await pause(pollMs, { signal: terminal.interrupted })
+    await pause(pollDelayMs(startedAt), { signal: terminal.interrupted })
   }
   const command = onward(terminal, options, `server history ${name}`)
   say(terminal, `whether version ${version} has changed the tools is not known yet; see: ${command}`)
