@@ -182,6 +182,8 @@ it.each(seeds)('runs the package of its version through crashes, lost disks and 
 it('begins to install on a host of the server as soon as that has its replica', () =>
   withPackage(1, { placement: { replicas: 1 } }, async ({ cluster, settle }) => {
     await settle()
+    // The nodes then see the server for a while without its replicas.
+    Object.assign(cluster.network, { latencyMs: 15 })
     await cluster.admin('POST /servers', { name: 't', command: 'npx', args: ['t'], package: true })
     await cluster.time.sleep(400)
     const started = cluster.lines.filter(({ event }) => event === 'package-install-started')
