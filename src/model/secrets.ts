@@ -25,5 +25,5 @@ export {
   secretsInRequest,
   secretsInValue,
 } from './secrets/settings.ts'
-export { generatedTokens, secretLengthMin } from './secrets/shapes.ts'
+export { secretLengthMin } from './secrets/shapes.ts'
 export * from './secrets/text.ts'

@@ -1,11 +1,9 @@
 /** Builds the mask that hides the secrets of a server in what it says. */
 import {
-  generatedTokens,
   guessedSecrets,
   maskedSettings,
   redactText,
   secretsIn,
-  secretsInData,
   type ServerSettings,
   type TextKind,
 } from '../../model/secrets.ts'
@@ -23,14 +21,12 @@ export type MaskSources = {
   readonly api?: ConfiguredServer['api']
   /** The values of stored credentials, which may be any part of a setting. */
   readonly credentials?: readonly string[]
-  /** The named ones among them. */
-  readonly named?: ConfiguredServer['secrets']
 }
 
 export function makeMask(
   link: ConfiguredServer['link'],
   nodeEnv: Environment = process.env,
-  { tokens = () => noTokens, endpoints = [], credentials = [], named = {}, api }: MaskSources = {},
+  { tokens = () => noTokens, endpoints = [], credentials = [], api }: MaskSources = {},
 ): Mask {
   if (link.kind === 'in-process') return redactText
   /** Computes a value on first use, and again when the tokens have changed. */
@@ -49,9 +45,6 @@ export function makeMask(
     derived((settings) => new KnownSecrets(valuesOf(settings)))
   const searchIn = (kind: TextKind): (() => KnownSecrets) => searchFor((settings) => secretsIn(kind, settings))
   const inLogs = searchIn('inLogs')
-  // An API masks its results itself.
-  const ofData = api ? [] : secretsInData(Object.values(named))
-  const words = [...new Set(ofData.flatMap(generatedTokens))]
   return Object.assign((text: string) => redactText(inLogs().mask(text)), {
     inLogs,
     inMessages: searchIn('inMessages'),
@@ -61,7 +54,6 @@ export function makeMask(
     inNames: searchIn('inNames'),
     guesses: searchFor((settings) => guessedSecrets('inResults', settings)),
     settings: derived(maskedSettings),
-    inData: words.length === 0 ? undefined : { secrets: new KnownSecrets(ofData), words, hasMasked: false },
   })
 }
 

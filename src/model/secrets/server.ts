@@ -71,14 +71,6 @@ export function declaredSecrets(settings: ServerSettings): string[] {
   return [...ofLink, ...ofNamed, ...credentials].flatMap(withParts)
 }
 
-/**
- * What is hidden in an MCP server's successful results: the tokens and keys among its named credentials, which its
- * callers must never read. Any other value may be data, such as an address, or the id of a key in a signed URL.
- */
-export function secretsInData(named: readonly string[]): string[] {
-  return named.flatMap(withParts).filter(hasToken)
-}
-
 /** The values that only might be secrets. `api.public` can say that they are none. */
 export function guessedSecrets(kind: TextKind, settings: ServerSettings): string[] {
   const { link, api, nodeEnv } = settings

@@ -8,16 +8,6 @@ import type { MaskedSetting, TextKind } from '../../model/secrets.ts'
  */
 export type Mask = ((text: string) => string) & { readonly [Kind in TextKind | 'guesses']?: () => KnownSecrets } & {
   readonly settings?: () => readonly MaskedSetting[]
-  /** For an MCP server's successful results, if there is anything to hide. */
-  readonly inData?: DataMask | undefined
-}
-
-type DataMask = {
-  readonly secrets: KnownSecrets
-  /** A text with a secret has one of these. */
-  readonly words: readonly string[]
-  /** Whether a result has been masked, so that a caller may hold the placeholder in place of real data. */
-  hasMasked: boolean
 }
 
 /** The mask with further secrets for what the process prints. */

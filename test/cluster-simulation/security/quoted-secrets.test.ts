@@ -1,4 +1,4 @@
-/** A server quotes the secret that it was given. Only its successful results pass it on, unless it is a named credential. */
+/** A server quotes the secret that it was given. Only its successful results pass it on. */
 import { expect, it } from 'vitest'
 import { adminKey, simulate } from '../world/cluster.ts'
 
@@ -24,7 +24,7 @@ it.each([
   ['a personal credential', { env: { TARGET: '${personal:hook}' } }],
   ['a variable', { env: { TARGET: hook } }],
   ['an argument', { args: [hook] }],
-])('masks %s in listings and in the errors of runs', (kind, entry) =>
+])('masks %s in listings and in the errors of runs', (_, entry) =>
   simulate({ scripts: { script } }, async (cluster) => {
     await cluster.admin('PUT /credentials/hook', { value: hook })
     await cluster.admin('POST /servers', { name: 's', command: 'script', placement: { replicas: 1 }, ...entry })
@@ -50,27 +50,6 @@ it.each([
       expect(text).toMatch(/\[redacted]|it met a map/)
       expect(text).not.toContain(token)
     }
-    const { result } = await cluster.admin('POST /tools/s__post/call', {})
-    expect(result.content[0].text).toBe(`not posted to ${kind === 'a named credential' ? '[redacted]' : hook}`)
+    expect((await cluster.admin('POST /tools/s__post/call', {})).result.content[0].text).toContain(hook)
   }),
 )
-
-it('refuses to save a masked result over the original, and accepts the placeholder until then', () => {
-  let file = ''
-  const tools = { read: () => file, write: ({ text }) => (file = text) }
-  return simulate({ scripts: { script: () => ({ tools }) } }, async (cluster) => {
-    await cluster.admin('PUT /credentials/token', { value: token })
-    const env = { TOKEN: '${credential:token}' }
-    await cluster.admin('POST /servers', { name: 's', command: 'script', placement: { replicas: 1 }, env })
-    await cluster.waitFor('the tool', async () => (await cluster.send(adminKey, 'GET /tools/s__read')).status === 200)
-    const call = async (tool: string, text?: string): Promise<string> =>
-      (await cluster.admin(`POST /tools/s__${tool}/call`, { arguments: { text } })).result.content[0].text
-    expect(await call('write', 'a log says [redacted]')).toBe('a log says [redacted]')
-    file = `TOKEN=${token}`
-    expect(await call('read')).toBe('TOKEN=[redacted]')
-    for (const more of ['DEBUG=1', 'x'.repeat(500_000)])
-      expect(await call('write', `TOKEN=[redacted]\n${more}`)).toContain('the call was not sent')
-    expect(file).toBe(`TOKEN=${token}`)
-    expect(await call('write', 'DEBUG=1')).toBe('DEBUG=1')
-  })
-})

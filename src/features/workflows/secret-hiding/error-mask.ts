@@ -1,5 +1,5 @@
 /**
- * Hides servers' secrets in the errors of one run. A successful result can hold one, and `failWhen` or an expression
+ * Hides servers' secrets in the errors of one run. A successful result is not masked, but `failWhen` or an expression
  * may quote it in an error, which reaches lists, alerts, traces and the callers of an exposed workflow.
  *
  * Only whole secrets are hidden. A caller can choose the text of an error, and could guess a secret character by

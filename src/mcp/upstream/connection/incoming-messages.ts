@@ -13,7 +13,7 @@ import { secretsInHeaders } from '../../../model/secrets.ts'
 import type { Link, LinkFailure } from './link.ts'
 import { LogBudget } from '../../../process/child/log-budget.ts'
 import type { InFlightCall, Requests } from './requests.ts'
-import { isListing, maskData, maskFailure, maskListing, maskMessage } from './mask-message.ts'
+import { isListing, maskFailure, maskListing, maskMessage } from './mask-message.ts'
 import { rootsResponse } from './roots.ts'
 import { wholeText, type RawMessage } from '../../../std/json/large-json.ts'
 import { jsonOf, resultOutcome } from '../../protocol/results.ts'
@@ -71,7 +71,7 @@ export class IncomingMessages {
         id: message.id,
         result: maskListing(message.result, this.#options.mask, request.call?.forwardedHeaders),
       }
-    return maskData(maskMessage(message, this.#secretsOf(request?.call)), this.#options.mask)
+    return maskMessage(message, this.#secretsOf(request?.call))
   }
 
   /** A shared connection also carries the headers that each caller forwards. */

@@ -17,12 +17,11 @@ import type { Mask } from '../mask.ts'
 import type { LinkFailure } from './link.ts'
 import { resultOutline } from '../../protocol/results.ts'
 import { eventNotifications } from '../../protocol/events.ts'
-import type { Call } from '../../calls/call.ts'
-import { redacted, secretsInHeaders } from '../../../model/secrets.ts'
+import { secretsInHeaders } from '../../../model/secrets.ts'
 
 /**
  * Masks a server's secrets in its diagnostics: errors, failed results, log messages and progress. This happens as they
- * arrive, so clients, run history and backups never get them. For successful results, see `maskData`.
+ * arrive, so clients, run history and backups never get them. Successful results are data and stay exact.
  */
 export function maskMessage(message: ServerMessage, secrets: KnownSecrets | undefined): ServerMessage {
   if (secrets === undefined || secrets.isEmpty) return message
@@ -38,25 +37,6 @@ export function maskMessage(message: ServerMessage, secrets: KnownSecrets | unde
   const masked = maskJson(params, secrets)
   if (masked === null) return { kind: 'rubbish' }
   return masked === params ? message : (readServerMessages(replaceJson(message.text, range, masked))[0] ?? message)
-}
-
-/** Masks named credentials in a successful result. A large result is decoded only if its bytes have a part of one. */
-export function maskData(message: ServerMessage, { inData }: Mask): ServerMessage {
-  if (inData === undefined || message.kind !== 'result') return message
-  const pieces = message.large?.pieces() ?? [message.result]
-  if (!inData.words.some((word) => pieces.some((piece) => piece.includes(word)))) return message
-  const result = maskJson(message.result, inData.secrets, Infinity) ?? blockedResult
-  if (result !== message.result) inData.hasMasked = true
-  return { kind: 'result', id: message.id, result }
-}
-
-/**
- * A caller that saves a file or a record which it has read would replace the credential in it with the placeholder.
- * Returns the tool error for such a call, or null. Until a result has been masked, the placeholder is ordinary text.
- */
-export function placeholderRefusal({ method, params, largeParams }: Call, { inData }: Mask): JsonText | null {
-  if (inData?.hasMasked !== true || method !== 'tools/call') return null
-  return (largeParams?.pieces() ?? [params]).some((piece) => piece.includes(redacted)) ? refusedResult : null
 }
 
 /** The methods whose results describe the server, instead of returning its data. */
@@ -103,12 +83,6 @@ const spansMax = 1000
 const withheld = `the server's error is withheld, because it quotes a configured secret more than ${spansMax} times, or exceeds the limits of the search for secrets`
 const withheldError = rpcError(rpcCodes.internalError, withheld)
 const withheldResult = toJsonText({ content: [{ type: 'text', text: withheld }], isError: true })
-
-const blocked = 'the call has succeeded, but its result is blocked, because it has a credential that cannot be masked'
-const blockedResult = toJsonText({ content: [{ type: 'text', text: blocked }], isError: true })
-
-const refused = `the call was not sent, because its arguments contain ${redacted}, which this server's results have shown in place of a credential; saving that would replace the real value, so leave that part out`
-const refusedResult = toJsonText({ content: [{ type: 'text', text: refused }], isError: true })
 
 const diagnostics: ReadonlySet<string> = new Set([
   'notifications/message',

@@ -28,7 +28,6 @@ import { pause } from '../../../std/pause.ts'
 import { isEventStream } from '../../calls/event-streams.ts'
 import type { VolumeContent } from '../../../model/server/volume-access.ts'
 import { initializeParams, negotiatedRevision, type Identity } from './handshake.ts'
-import { placeholderRefusal } from './mask-message.ts'
 import { IncomingMessages } from './incoming-messages.ts'
 
 /**
@@ -191,8 +190,6 @@ export class McpConnection {
       return Promise.resolve({ kind: 'rejected', error })
     }
     if (this.#end !== null) return Promise.resolve(notSent(server, this.#end.reason))
-    const refusal = placeholderRefusal(call, this.#options.mask)
-    if (refusal !== null) return Promise.resolve({ kind: 'result', result: refusal })
     const request = { method: call.method, params: call.params, time, party, cancelled, call }
     if (this.#watch === undefined || isEventStream(call)) return this.#requests.start(request)
     return this.#watch.during(call, () => this.#requests.start(request))

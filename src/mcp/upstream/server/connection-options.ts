@@ -38,7 +38,6 @@ export function connectionOptions(
     endpoints,
     api: server.api,
     credentials: secrets,
-    named: server.secrets,
   })
   const common = { ...host, server, mask, tokens }
   const linksOf = (owner?: string): LinkSource => {

@@ -18,7 +18,7 @@ export const allowances = [
   {
     forms: ['result'],
     outputs: /^(?:run\.(?:show|step|record|eval)|call\.show|snapshot\.save|data directory)/,
-    sentence: 'if a tool returns a secret from `--env` or a personal account, the caller sees it.',
+    sentence: "Successful results, and the server's requests to a client, are not changed.",
   },
   {
     forms: ['write-only', 'named-argument', 'dsn-in-call', 'after-at-in-call', 'webhook'],
