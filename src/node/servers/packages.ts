@@ -12,7 +12,7 @@ import {
   readPythons,
   readUnseenFiles,
 } from '../../features/servers/packages/views.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId, ServerName } from '../../model/ids.ts'
 import type { ServerFeatures } from '../../features/servers/local-servers.ts'
 import type { Parts } from '../parts.ts'
 import type { UserPackages } from './user-volumes.ts'
@@ -135,7 +135,7 @@ async function start(parts: PackageParts): Promise<Loaded> {
     isLeader,
     isMember: (id) => generationOf(id) !== undefined,
     isAlive: (job) => peers.reachable(job.node as NodeId) && (generationOf(job.node) ?? Infinity) <= job.generation,
-    isHost: (server) => replicas().get(server)?.has(node) === true,
+    isHost: (server) => upstreams.status(server as ServerName) !== undefined,
     random,
   })
   let wasLeader = isLeader()
