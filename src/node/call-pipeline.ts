@@ -183,7 +183,7 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     owners.keepApart,
     servers.bindings.keepNearFiles,
   ]
-  // The connection to the server follows.
+  // The server's replica follows (replica/calls.ts). docs/internals/processes.md leads from there to the process.
   servers.executeAfter(executing)
 
   // Operations declare how they are audited, charged and drained; see `Operation`. Their calls pass `receiving` as

@@ -214,7 +214,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     hasAuthentication: () => parts.access.isEnabled,
     ...wireCredentials(parts),
     rights,
-    pins: wirePinning(parts),
+    toolPins: wirePinning(parts),
     notifyStream: wireModernMcp(parts),
   }
   await checkOwnAddress(parts, foundation.network, http)

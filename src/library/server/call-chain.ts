@@ -21,15 +21,15 @@ export function runChain(
   const hop = hops?.[0]
   if (middleware.length === 0 && hop === undefined) return handler(call)
   const from = async (index: number, given: MiddlewareCall): Promise<MiddlewareResult> => {
-    const layer = middleware[index]
-    if (layer !== undefined) {
+    const current = middleware[index]
+    if (current !== undefined) {
       const next = (changes?: { readonly arguments?: JsonObject }): Promise<MiddlewareResult> => {
         const rest = from(index + 1, { ...given, arguments: changes?.arguments ?? given.arguments })
         // A middleware that does not await it must not let a failing tool end the process.
         rest.catch(() => undefined)
         return rest
       }
-      return checked(given, await layer(given, next))
+      return checked(given, await current(given, next))
     }
     if (hop === undefined) return handler(given)
     const name = hop.inner(given.name)

@@ -105,7 +105,7 @@ export class CombinedScopes {
     const below = shared.#mergedAll()
     const replaced = this.affected
     const naming = this.#naming
-    const layered = (own: PublicLists): PublicLists => {
+    const derived = (own: PublicLists): PublicLists => {
       const of = (list: ListKind): Listing => new Listing(list, { shared: below.scope[list], replaced, own: own[list] })
       return {
         tools: of('tools'),
@@ -119,10 +119,10 @@ export class CombinedScopes {
       naming,
       reserved: this.#reserved,
     })
-    const endpoint = this.#endpoint([...this.#parts.keys()], layered(lists), { naming })
+    const endpoint = this.#endpoint([...this.#parts.keys()], derived(lists), { naming })
     const own = withViews(endpoint, { ...endpoint.lists, ...lists })
     return {
-      scope: { ...own, ...layered(own) },
+      scope: { ...own, ...derived(own) },
       collisions: [...below.collisions.filter(({ hidden }) => !replaced.has(hidden)), ...collisions],
     }
   }

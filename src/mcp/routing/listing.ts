@@ -8,7 +8,7 @@ import type { ServerName } from '../../model/ids.ts'
 /**
  * A listing is one immutable list (tools, resources, resource templates or prompts) of one endpoint. It is sorted by
  * public name or kept in its server's order, indexed by public name, and served in cached pages. A caller whose list
- * differs from the shared one gets a layered listing, which stores only the difference; see `Layers`.
+ * differs from the shared one gets a derived listing, which stores only the `Difference`.
  */
 export const listingPageEntries = 5000
 
@@ -43,48 +43,54 @@ export type ListingEntry = {
 }
 
 /** The entries of `shared`, with `own` in place of those of the `replaced` servers. No name or alias is in both. */
-export type Layers = { readonly shared: Listing; readonly replaced: ReadonlySet<ServerName>; readonly own: Listing }
+export type Difference = { readonly shared: Listing; readonly replaced: ReadonlySet<ServerName>; readonly own: Listing }
 
-/** At most this many of the layered listings over one shared listing cache their pages. */
-const printedLayersMax = 8
+/** At most this many of the listings that derive from one shared listing cache their pages. */
+const printedDerivedMax = 8
 
 export class Listing {
   readonly kind: ListKind
   readonly order: 'by-name' | 'as-given'
-  readonly layers: Layers | null = null
+  readonly difference: Difference | null = null
   #entries: readonly ListingEntry[] | undefined
   #byName: ReadonlyMap<string, ListingEntry> | undefined
   readonly #pages = new Map<number, Json>()
-  /** The layers over this listing that have printed a page, oldest first. */
+  /** The listings that derive from this one and have printed a page, oldest first. */
   readonly #printed: Listing[] = []
 
   /** `by-name` sorts bytewise. */
-  constructor(kind: ListKind, entries: readonly ListingEntry[] | Layers, order: 'by-name' | 'as-given' = 'by-name') {
+  constructor(
+    kind: ListKind,
+    entries: readonly ListingEntry[] | Difference,
+    order: 'by-name' | 'as-given' = 'by-name',
+  ) {
     this.kind = kind
     this.order = order
-    if ('shared' in entries) this.layers = entries
+    if ('shared' in entries) this.difference = entries
     else this.#entries = order === 'as-given' ? entries : entries.toSorted(compareNames)
   }
 
   /** Names are unique. */
   get entries(): readonly ListingEntry[] {
-    return (this.#entries ??= this.layers === null ? [] : merged(this.layers))
+    return (this.#entries ??= this.difference === null ? [] : merged(this.difference))
   }
 
   find(name: string): ListingEntry | undefined {
-    if (this.layers === null) return (this.#byName ??= indexOf(this.entries)).get(name)
-    const { shared, replaced, own } = this.layers
+    if (this.difference === null) return (this.#byName ??= indexOf(this.entries)).get(name)
+    const { shared, replaced, own } = this.difference
     const entry = shared.find(name)
     return entry === undefined || replaced.has(entry.server) ? own.find(name) : entry
   }
 
-  /** `ofShared` filters the shared layer in the same way, and lets all callers use one result. */
+  /** `ofShared` filters the shared listing in the same way, and lets all callers use one result. */
   filtered(isKept: (entry: ListingEntry) => boolean, ofShared?: (shared: Listing) => Listing): Listing {
-    const { layers } = this
-    if (layers !== null && ofShared !== undefined) {
-      const shared = ofShared(layers.shared)
-      const own = layers.own.filtered(isKept)
-      return shared === layers.shared && own === layers.own ? this : new Listing(this.kind, { ...layers, shared, own })
+    const { difference } = this
+    if (difference !== null && ofShared !== undefined) {
+      const shared = ofShared(difference.shared)
+      const own = difference.own.filtered(isKept)
+      return shared === difference.shared && own === difference.own
+        ? this
+        : new Listing(this.kind, { ...difference, shared, own })
     }
     const entries = this.entries.filter((entry) => isKept(entry))
     return entries.length === this.entries.length ? this : new Listing(this.kind, entries, this.order)
@@ -111,9 +117,9 @@ export class Listing {
   }
 
   #keep(start: number, page: Json): void {
-    if (this.layers !== null && this.#pages.size === 0) {
-      const printed = this.layers.shared.#printed
-      const oldest = printed.push(this) > printedLayersMax ? printed.shift() : undefined
+    if (this.difference !== null && this.#pages.size === 0) {
+      const printed = this.difference.shared.#printed
+      const oldest = printed.push(this) > printedDerivedMax ? printed.shift() : undefined
       if (oldest !== undefined) oldest.#pages.clear()
     }
     this.#pages.set(start, page)
@@ -178,7 +184,7 @@ function compareNames(a: ListingEntry, b: ListingEntry): number {
 }
 
 /** Both lists are already sorted, so this sort is cheap. */
-function merged({ shared, replaced, own }: Layers): ListingEntry[] {
+function merged({ shared, replaced, own }: Difference): ListingEntry[] {
   return [...shared.entries.filter(({ server }) => !replaced.has(server)), ...own.entries].sort(compareNames)
 }
 

@@ -60,7 +60,7 @@ export type Launch = ConnectionCredentials &
 /** What the connections need from the node's features. */
 export type ConnectionProviders = Pick<
   ServerOptions,
-  'pins' | 'notifyStream' | 'processes' | 'featureLevel' | 'rights'
+  'toolPins' | 'notifyStream' | 'processes' | 'featureLevel' | 'rights'
 > &
   RootsProviders & { readonly accounts?: Accounts }
 
@@ -111,7 +111,7 @@ export class Upstreams {
   connect(launch: Launch, { stderr, ...owner }: ConnectionOwner, providers: ConnectionProviders): Connections {
     const { node, log, clock, random, version } = this.#options
     const { server, lookup, links, apiLinks, volume, confine, locate } = launch
-    const { accounts, pins, notifyStream, processes, featureLevel, rights } = providers
+    const { accounts, toolPins, notifyStream, processes, featureLevel, rights } = providers
     const { clients, serverRequests } = this
     const limits = this.#limitsOf(server.link.kind === 'in-process', owner.latest)
     const common = {
@@ -144,7 +144,7 @@ export class Upstreams {
       clients,
       serverRequests,
       pool: this.pool,
-      pins,
+      toolPins,
       notifyStream,
       processes,
       featureLevel,

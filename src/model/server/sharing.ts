@@ -4,20 +4,29 @@
  *
  * `sharingOf` works out how a server is shared, and `ownerOf` gives the owner of one call:
  *
- * | `isolation`                     | A session                        | HTTP API and workflows |
- * | ------------------------------- | -------------------------------- | ---------------------- |
- * | `shared`                        | server                           | server                 |
- * | `principal`                     | user                             | user                   |
- * | `session`                       | session                          | user, or run           |
- * | `auto`: an exclusive command    | server                           | server                 |
- * | `auto`: a personal command      | user                             | user                   |
- * | `auto`: sessions or tasks       | session                          | credential             |
- * | `auto`: a modern command        | credential                       | credential             |
- * | `auto`: any other command       | session if asked, or credential  | credential             |
- * | `auto`: any other URL           | server                           | server                 |
+ * | `isolation`                      | A client with a session           | HTTP API and workflows        |
+ * | -------------------------------- | --------------------------------- | ----------------------------- |
+ * | `shared`                         | server                            | server                        |
+ * | `principal`                      | user                              | user                          |
+ * | `session`                        | session                           | user; run with `ownSession`   |
+ * | `auto`: an exclusive command     | server                            | server                        |
+ * | `auto`: a personal command       | user                              | user                          |
+ * | `auto`: it has sessions or tasks | session                           | credential                    |
+ * | `auto`: a modern command         | credential                        | credential                    |
+ * | `auto`: any other command        | session if the client can answer  | credential                    |
+ * |                                  | questions, and else credential    |                               |
+ * | `auto`: any other URL            | server                            | server                        |
  *
- * The first row that fits applies. A personal server has no main process, so what would go there goes to the user's.
- * A stateless client of a legacy server counts as a session if it needs one (`eras/pooled-calls.ts`).
+ * The first row that fits applies. A server is _modern_ if it speaks only the stateless era of MCP, and else _legacy_.
+ * Four things change what the table says:
+ *
+ * - A stateless client is in the last column if the server is modern. A legacy server can ask it a question only in a
+ *   session, so there the node gives it one (`eras/pooled-calls.ts`), and the middle column applies.
+ * - Without authentication, all callers are one user, who has no credential. So `credential` becomes `server`. Under
+ *   `session`, so does `user` for the HTTP API and workflows.
+ * - A modern URL keeps nothing for a connection. So under `session`, its whole last column becomes `server`.
+ * - A personal server has no main process. Each user's own process takes the place of `server` and of `credential`.
+ *
  * `test/cluster-simulation/servers/owners.txt` shows the result for every combination.
  *
  * No other file compares `isolation`, except those that write or validate the key.

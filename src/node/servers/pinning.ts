@@ -1,12 +1,14 @@
 import { handlePinning } from '../../features/servers/pinning/handlers.ts'
-import { Pins } from '../../features/servers/pinning/pins.ts'
+import { ClusterToolPins } from '../../features/servers/pinning/pins.ts'
 import { pinningState } from '../../features/servers/pinning/state.ts'
 import type { Parts } from '../parts.ts'
 
 /** Gives replicas the approved tool definitions. */
-export function wirePinning(parts: Parts<'cluster' | 'events' | 'metrics' | 'operations' | 'servers' | 'peers'>): Pins {
+export function wirePinning(
+  parts: Parts<'cluster' | 'events' | 'metrics' | 'operations' | 'servers' | 'peers'>,
+): ClusterToolPins {
   const { node, servers, events, clock, random, log } = parts
-  const pins = new Pins(parts.cluster.module(pinningState), {
+  const pins = new ClusterToolPins(parts.cluster.module(pinningState), {
     clock,
     random,
     log,

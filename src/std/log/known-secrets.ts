@@ -5,8 +5,8 @@ import { TextSearch, type Span } from '../text/text-search.ts'
  * Finds known secret values in text, however a program has encoded them.
  *
  * Encodings of the whole value (base64, hex) are searched for as further values, called its forms. Escapes of single
- * characters are undone one kind at a time (see `layers`), in the text and in the values alike, which also covers
- * nested and partial escaping. A view is the text after some of those layers.
+ * characters are undone one kind at a time (see `escapings`), in the text and in the values alike, which also covers
+ * nested and partial escaping. A view is the text after some of those are undone.
  *
  * Users may choose both the values and the text, so the work is bounded by the sum of their sizes and not by the
  * product. At a bound, more of the text counts as secret, unless the search is `exact`. The exception is
@@ -51,12 +51,12 @@ export class KnownSecrets {
 
   /**
    * A quick test for data that rarely holds a secret. If it is false, no form of a secret is there. It looks only for
-   * the start of each form, and steps over what the last layer would remove instead of building that view.
+   * the start of each form, and steps over what undoing the last escaping would remove instead of building that view.
    */
   mayBeIn(text: string): boolean {
     if (this.isEmpty) return false
     const starts = (this.#starts ??= startsOf(this.#values))
-    const views = viewsOf(text, true, layers.slice(0, -1))
+    const views = viewsOf(text, true, escapings.slice(0, -1))
     // Binary data often seems to contain a terminal's colour code. `find` does not remove such codes from a long text,
     // so they count only in a short one.
     const mayHide = (view: string): boolean => text.length <= decodedCharactersMax && hasColour.test(view)
@@ -144,9 +144,9 @@ function addForms(all: Set<string>, value: string): void {
   for (const encoded of new Set(encodings(value))) {
     all.add(encoded)
     if (!mayHaveEscapes.test(encoded)) continue
-    // The earlier forms stay: the text may have hidden a value's own `%41` from an earlier layer.
+    // The earlier forms stay: the text may have hidden a value's own `%41` from an earlier step.
     let forms = [encoded]
-    for (const layer of layers) forms = [...new Set([...forms, ...forms.map((form) => decode(form, layer))])]
+    for (const escaping of escapings) forms = [...new Set([...forms, ...forms.map((form) => decode(form, escaping))])]
     for (const form of forms) if (form.length >= decodedLengthMin) all.add(form)
   }
 }
@@ -196,12 +196,12 @@ function base64Forms(bytes: Buffer): string[] {
   ])
 }
 
-type Layer = { readonly pattern: RegExp; readonly decode: (escape: string) => string }
+type Escaping = { readonly pattern: RegExp; readonly decode: (escape: string) => string }
 
 const entities: Readonly<Record<string, string>> = { amp: '&', lt: '<', gt: '>', quot: '"', apos: "'" }
 const controls: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', b: '\b', f: '\f' }
 
-/** A text without these is the same after every layer. */
+/** A text without these has no escapes. */
 const mayHaveEscapes = /[%\\&\s+'"\p{Cc}]/u
 
 /** What `JSON.stringify` of a value would not write in this way: other encoders' escapes, and nested JSON. */
@@ -211,7 +211,7 @@ const colour = String.raw`[\0-\x1f\x7f-\x9f]\[[\d;]{0,20}m`
 const hasColour = new RegExp(colour)
 const filler = String.raw`[\s+'"\\]`
 
-const layers: readonly Layer[] = [
+const escapings: readonly Escaping[] = [
   // URLs, also when encoded repeatedly.
   { pattern: /%(?:25){0,3}[\da-f]{2}/gi, decode: (escape) => character(escape.slice(-2), 16) },
   // JSON and string literals, also when nested.
@@ -238,11 +238,11 @@ function character(digits: string, radix: number): string {
   return String.fromCodePoint(Math.min(Number.parseInt(digits, radix), 0x10_ff_ff))
 }
 
-function decode(text: string, layer: Layer): string {
-  return text.replaceAll(layer.pattern, layer.decode)
+function decode(text: string, escaping: Escaping): string {
+  return text.replaceAll(escaping.pattern, escaping.decode)
 }
 
-/** Equals `decode` with the second layer, at a cost that does not depend on the number of escapes. */
+/** Equals `decode` with the second escaping, at a cost that does not depend on the number of escapes. */
 function withoutJsonEscapes(text: string): string {
   const units = new Uint16Array(text.length)
   let length = 0
@@ -286,28 +286,28 @@ function hexAt(text: string, start: number, digits: number): number {
   return value
 }
 
-/** The text as it is, then after each layer. */
-function viewsOf(text: string, isThorough = true, applied = layers): string[] {
+/** The text as it is, then after each escaping is undone. */
+function viewsOf(text: string, isThorough = true, applied = escapings): string[] {
   const views = [text]
   if (!isThorough || text.length > decodedCharactersMax)
     return hasOtherJsonEscapes.test(text) ? [text, text, withoutJsonEscapes(text)] : views
-  if (mayHaveEscapes.test(text)) for (const layer of applied) views.push(decode(views.at(-1) ?? '', layer))
+  if (mayHaveEscapes.test(text)) for (const escaping of applied) views.push(decode(views.at(-1) ?? '', escaping))
   return views
 }
 
 /** Maps sorted, disjoint spans of the view at `depth` back to the text. */
 function inSource(spans: readonly Span[], views: readonly string[], depth: number): readonly Span[] {
-  const layer = layers[depth - 1]
+  const escaping = escapings[depth - 1]
   const source = views[depth - 1]
-  if (spans.length === 0 || layer === undefined || source === undefined) return spans
+  if (spans.length === 0 || escaping === undefined || source === undefined) return spans
   if (source === views[depth]) return inSource(spans, views, depth - 1)
-  const escapes = source.matchAll(layer.pattern)
+  const escapes = source.matchAll(escaping.pattern)
   let next = escapes.next().value
   /** How far the source is ahead of the view, up to `next`. */
   let shift = 0
   const origin = (at: number): Span => {
     for (; next !== undefined && next.index - shift <= at; next = escapes.next().value) {
-      const { length } = layer.decode(next[0])
+      const { length } = escaping.decode(next[0])
       if (at < next.index - shift + length) return { start: next.index, end: next.index + next[0].length }
       shift += next[0].length - length
     }

@@ -88,8 +88,8 @@ describe("a caller's catalog", () => {
       servers.map((server) => replica({ server, node: 'n1', offer: offer({ tools: tools('x') }), groups: [server] })),
     )
     const own = overlaidCatalog(shared, new Map([['c', () => offer({ tools: tools('y', 'z') })]]))
-    expect(own.all.tools.layers.shared).toBe(shared.all.tools)
-    expect(own.all.tools.layers.own.entries.map(({ name }) => name)).toEqual(['c__y', 'c__z'])
+    expect(own.all.tools.difference.shared).toBe(shared.all.tools)
+    expect(own.all.tools.difference.own.entries.map(({ name }) => name)).toEqual(['c__y', 'c__z'])
     expect(servers.filter((group) => own.groups.get(group) !== shared.groups.get(group))).toEqual(['c'])
     expect(digestLists(own.all).prompts).toBe(digestLists(shared.all).prompts)
   })

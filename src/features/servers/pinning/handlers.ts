@@ -7,19 +7,24 @@ import type { ReplicaIndex } from '../../../model/server/replica-table.ts'
 import type { Registry } from '../registry/registry.ts'
 import { changesOf, differencesOf, supersededBy, type Change } from './core/changes.ts'
 import { serverApprove, serverDiff, serverUnpin } from './operations.ts'
-import { fitIntoEntry, type Pins } from './pins.ts'
-import type { Pin } from './state.ts'
+import { fitIntoEntry, type ClusterToolPins } from './pins.ts'
+import type { ToolPin } from './state.ts'
 
-type Ports = { readonly registry: Registry; readonly replicas: ReplicaIndex; readonly pins: Pins; readonly rpc: Rpc }
+type Ports = {
+  readonly registry: Registry
+  readonly replicas: ReplicaIndex
+  readonly pins: ClusterToolPins
+  readonly rpc: Rpc
+}
 type Diff = View<typeof serverDiff.output>
 type Review = Pick<Diff, 'pinning' | 'unreachable'> & {
   readonly revision: number
-  readonly approved: readonly Pin[]
-  readonly observed: readonly Pin[]
+  readonly approved: readonly ToolPin[]
+  readonly observed: readonly ToolPin[]
   readonly changes: readonly Change[]
 }
 
-const listTools: RpcMethod<string, readonly Pin[] | null> = { name: 'pinning.list' }
+const listTools: RpcMethod<string, readonly ToolPin[] | null> = { name: 'pinning.list' }
 
 export function handlePinning(operations: OperationRegistry, ports: Ports): void {
   const { pins, rpc } = ports

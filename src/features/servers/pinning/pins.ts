@@ -3,19 +3,19 @@
  * digests of the approved definitions. This file approves a server's first listing, and reports each later definition
  * that differs.
  */
-import type { PinFilter, ToolDefinition, ToolPins } from '../../../mcp/upstream/listings/pin-filter.ts'
+import type { ToolPinFilter, ToolDefinition, ToolPins } from '../../../mcp/upstream/listings/pin-filter.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
-import type { Pin, pinningState } from './state.ts'
+import type { ToolPin, pinningState } from './state.ts'
 
-export class Pins implements ToolPins {
+export class ClusterToolPins implements ToolPins {
   readonly state: ModuleHandle<typeof pinningState>
-  readonly #ports: PinsPorts
+  readonly #ports: Ports
   readonly #loop: ReconcileLoop
   /** Each filter with the unapproved digests that were reported for it. */
-  readonly #filters = new Map<PinFilter, ReadonlySet<string>>()
+  readonly #filters = new Map<ToolPinFilter, ReadonlySet<string>>()
 
-  constructor(state: ModuleHandle<typeof pinningState>, ports: PinsPorts) {
+  constructor(state: ModuleHandle<typeof pinningState>, ports: Ports) {
     this.state = state
     this.#ports = ports
     this.#loop = new ReconcileLoop(() => this.#pinFirstListings(), ports)
@@ -35,15 +35,15 @@ export class Pins implements ToolPins {
     return this.state.tables.pins.has(`${server}/${digest}`)
   }
 
-  attach(filter: PinFilter): void {
+  attach(filter: ToolPinFilter): void {
     this.#filters.set(filter, new Set())
   }
 
-  detach(filter: PinFilter): void {
+  detach(filter: ToolPinFilter): void {
     this.#filters.delete(filter)
   }
 
-  observed(filter: PinFilter): void {
+  observed(filter: ToolPinFilter): void {
     const { name: server, pinning } = filter.server
     const reported = this.#filters.get(filter)
     if (reported === undefined) return
@@ -81,12 +81,12 @@ export class Pins implements ToolPins {
   }
 }
 
-type PinsPorts = LoopPorts & { report(change: { server: string; tools: string[]; withheld: boolean }): void }
+type Ports = LoopPorts & { report(change: { server: string; tools: string[]; withheld: boolean }): void }
 
 const entryBytesMax = 1_500_000
 
 /** Keeps every digest, and as many definitions as one log entry holds. */
-export function fitIntoEntry(pins: readonly Pin[]): Pin[] {
+export function fitIntoEntry(pins: readonly ToolPin[]): ToolPin[] {
   const bytesOf = (value: unknown): number => Buffer.byteLength(JSON.stringify(value))
   let bytesLeft = entryBytesMax - bytesOf(pins.map((pin) => ({ ...pin, text: null })))
   return pins.map((pin) => ((bytesLeft -= bytesOf(pin.text)) >= 0 ? pin : { ...pin, text: null }))

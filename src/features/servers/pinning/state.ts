@@ -2,20 +2,20 @@
 import { defineModule, table } from '../../../state/machine/module.ts'
 
 /** `text` serves only to show differences. It is null if it did not fit into the log entry. */
-export type Pin = { readonly name: string; readonly digest: string; readonly text: string | null }
+export type ToolPin = { readonly name: string; readonly digest: string; readonly text: string | null }
 
 type Approval = {
   readonly server: string
   /** The revision that was reviewed; 0 pins the first listing. */
   readonly revision: number
-  readonly add: readonly Pin[]
+  readonly add: readonly ToolPin[]
   readonly remove: readonly string[]
 }
 
 export const pinningState = defineModule({
   name: 'pinning',
   level: 2,
-  tables: { revisions: table<number>(), pins: table<Pin>() },
+  tables: { revisions: table<number>(), pins: table<ToolPin>() },
   commands: {
     approve({ tables, index }, { server, revision, add, remove }: Approval): boolean {
       if ((tables.revisions.get(server) ?? 0) !== revision) return false

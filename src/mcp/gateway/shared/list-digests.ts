@@ -4,7 +4,7 @@
  */
 import type { CatalogScope } from '../../routing/catalog.ts'
 import { listed } from '../../routing/listed.ts'
-import type { Layers, Listing, ListingEntry } from '../../routing/listing.ts'
+import type { Difference, Listing, ListingEntry } from '../../routing/listing.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import type { ListDigests } from './event-ids.ts'
 
@@ -34,11 +34,11 @@ const knownHashes = new WeakMap<ListingEntry, number>()
 function sumsOf(listing: Listing): Sums {
   let sums = knownSums.get(listing)
   if (sums === undefined)
-    knownSums.set(listing, (sums = listing.layers ? sumLayers(listing.layers) : sumEntries(listing)))
+    knownSums.set(listing, (sums = listing.difference ? sumDifference(listing.difference) : sumEntries(listing)))
   return sums
 }
 
-function sumLayers({ shared, replaced, own }: Layers): Sums {
+function sumDifference({ shared, replaced, own }: Difference): Sums {
   const { total, byServer } = sumsOf(shared)
   const kept = [...replaced].reduce((sum, server) => sum - (byServer.get(server) ?? 0), total)
   return { total: (kept + sumsOf(own).total) | 0, byServer: new Map() }

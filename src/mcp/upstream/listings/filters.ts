@@ -6,7 +6,7 @@ import type { ConfiguredServer } from '../../../model/server/configured-server.t
 import type { JsonText } from '../../../std/json/json-text.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import { ListingFilter } from './listing-filter.ts'
-import { PinFilter, type ToolPins } from './pin-filter.ts'
+import { ToolPinFilter, type ToolPins } from './pin-filter.ts'
 
 type Settings = Pick<ConfiguredServer, 'name' | 'allow' | 'deny' | 'pinning'>
 
@@ -18,30 +18,30 @@ export function filtersAlike(a: Settings, b: Settings): boolean {
 export class Filters {
   listing: ListingFilter
   /** Undefined without pinning. */
-  pin: PinFilter | undefined
+  pinnedTools: ToolPinFilter | undefined
   readonly #latest: () => Settings
   readonly #toolPins: ToolPins | undefined
   readonly #approvalsChanged: () => void
   #settings: Settings
   #isAttached = false
 
-  constructor(latest: () => Settings, pins: ToolPins | undefined, approvalsChanged: () => void) {
+  constructor(latest: () => Settings, toolPins: ToolPins | undefined, approvalsChanged: () => void) {
     this.#latest = latest
-    this.#toolPins = pins
+    this.#toolPins = toolPins
     this.#approvalsChanged = approvalsChanged
     this.#settings = latest()
-    this.pin = this.#pinFilter({ isServing: false })
-    this.listing = new ListingFilter(this.#settings, this.pin)
+    this.pinnedTools = this.#pinFilter({ isServing: false })
+    this.listing = new ListingFilter(this.#settings, this.pinnedTools)
   }
 
   /** Follows the cluster's approvals from now on. */
   attach(): void {
-    if (this.pin && !this.#isAttached) this.#toolPins?.attach(this.pin)
+    if (this.pinnedTools && !this.#isAttached) this.#toolPins?.attach(this.pinnedTools)
     this.#isAttached = true
   }
 
   detach(): void {
-    if (this.pin) this.#toolPins?.detach(this.pin)
+    if (this.pinnedTools) this.#toolPins?.detach(this.pinnedTools)
     this.#isAttached = false
   }
 
@@ -53,16 +53,16 @@ export class Filters {
     if (before.pinning !== this.#settings.pinning) {
       const wasAttached = this.#isAttached
       this.detach()
-      this.pin = this.#pinFilter({ isServing: tools !== null })
+      this.pinnedTools = this.#pinFilter({ isServing: tools !== null })
       if (wasAttached) this.attach()
-      if (tools !== null) this.pin?.observeShared(tools)
+      if (tools !== null) this.pinnedTools?.observeShared(tools)
     }
-    this.listing = new ListingFilter(this.#settings, this.pin)
+    this.listing = new ListingFilter(this.#settings, this.pinnedTools)
     return true
   }
 
-  #pinFilter(state: { readonly isServing: boolean }): PinFilter | undefined {
+  #pinFilter(state: { readonly isServing: boolean }): ToolPinFilter | undefined {
     if (this.#toolPins === undefined || (this.#settings.pinning ?? 'off') === 'off') return undefined
-    return new PinFilter(this.#settings, this.#toolPins, this.#approvalsChanged, state)
+    return new ToolPinFilter(this.#settings, this.#toolPins, this.#approvalsChanged, state)
   }
 }

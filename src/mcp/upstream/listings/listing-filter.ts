@@ -15,7 +15,7 @@ import type { Offer } from '../../../model/server/offer.ts'
 import { rpcError } from '../../protocol/json-rpc.ts'
 import { allLists, listAskedBy, namingOf, type ListKind } from './listings.ts'
 import type { OfferedNames } from '../../../model/server/configured-server.ts'
-import type { PinFilter } from './pin-filter.ts'
+import type { ToolPinFilter } from './pin-filter.ts'
 import { wildcardMatcher } from '../../../std/text/wildcard.ts'
 
 /**
@@ -27,9 +27,9 @@ type Kind = keyof OfferedNames
 export class ListingFilter {
   readonly #rules: Readonly<Record<Kind, Rules>>
   readonly #allowsAll: boolean
-  readonly #toolPins: PinFilter | undefined
+  readonly #toolPins: ToolPinFilter | undefined
 
-  constructor({ allow, deny }: { readonly allow: OfferedNames; readonly deny: OfferedNames }, pins?: PinFilter) {
+  constructor({ allow, deny }: { readonly allow: OfferedNames; readonly deny: OfferedNames }, pins?: ToolPinFilter) {
     this.#toolPins = pins
     const matchers = (kind: Kind, patterns: readonly string[]): Matcher[] =>
       patterns.flatMap((pattern) => readingsOf(kind, pattern)).map(wildcardMatcher)

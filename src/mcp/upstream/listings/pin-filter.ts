@@ -17,7 +17,7 @@ import { exceedsDepth } from '../../protocol/json-depth.ts'
  * unnoticed. This class compares the tools of one replica with the approved definitions. It runs beside the connection
  * to the server, which every listing and call passes, whichever node or API it came through.
  */
-export class PinFilter {
+export class ToolPinFilter {
   readonly server: Pick<ConfiguredServer, 'name' | 'pinning'>
   readonly #toolPins: ToolPins
   readonly #changed: () => void
@@ -33,7 +33,7 @@ export class PinFilter {
   #awaitsBaseline: boolean
 
   /** `changed` is called when the replica's listing has to be published again. */
-  constructor(server: PinFilter['server'], pins: ToolPins, changed: () => void, { isServing = false } = {}) {
+  constructor(server: ToolPinFilter['server'], pins: ToolPins, changed: () => void, { isServing = false } = {}) {
     this.#awaitsBaseline = isServing && !pins.hasBaseline(server.name)
     this.server = server
     this.#toolPins = pins
@@ -111,9 +111,9 @@ export type ToolPins = {
   hasBaseline(server: string): boolean
   isApproved(server: string, digest: string): boolean
   /** The filter is refreshed on every approval from `attach` until `detach`. */
-  attach(filter: PinFilter): void
-  detach(filter: PinFilter): void
-  observed(filter: PinFilter): void
+  attach(filter: ToolPinFilter): void
+  detach(filter: ToolPinFilter): void
+  observed(filter: ToolPinFilter): void
 }
 
 export type ToolDefinition = { readonly name: string; readonly digest: string; readonly text: string }

@@ -29,8 +29,8 @@ export type Owner = {
   /** For a caller or a stateless client, it begins with the key of the caller's credential. */
   readonly key: string
   /**
-   * `caller` is a user, a run or a stateless client. A `lease` is a further process for a stateless client's parallel
-   * calls. A `listing` process takes no calls.
+   * `caller` covers the owners `user` and `run`, and the session that a stateless client is given. A `lease` is a
+   * further process for such a client's parallel calls. A `listing` process takes no calls.
    */
   readonly kind: 'session' | 'caller' | 'credential' | 'lease' | 'listing'
   /** Sent in `initialize`. */

@@ -67,7 +67,7 @@ export type ServerOptions = Omit<LoopSettings, 'ping'> & {
   readonly version: string
   readonly programs: Programs
   readonly clients: Clients
-  readonly pins?: ToolPins | undefined
+  readonly toolPins?: ToolPins | undefined
   readonly featureLevel?: (() => number) | undefined
   /** The links of processes that have this sandbox home. */
   linksWith(home: string): LinkSource
@@ -131,7 +131,7 @@ export class ServerUpstreams implements Connections {
     this.answeringLists = listsForAnsweringClients(given.latest()) ? new AnsweringListings(this) : null
     this.#filters = new Filters(
       given.latest,
-      given.pins,
+      given.toolPins,
       () => this.listings.status.status === 'ready' && this.#publish(),
     )
     this.#failedStarts = new FailedStarts(given.clock, () => this.listings.status.status === 'ready' && this.#publish())
@@ -176,7 +176,7 @@ export class ServerUpstreams implements Connections {
     const status = { ...this.listings.status, offer: this.#offer }
     const { name } = this.options.server
     if (status.status !== 'ready') return status
-    if (this.#filters.pin?.isWaiting) {
+    if (this.#filters.pinnedTools?.isWaiting) {
       const reason = `server ${name} waits for its tools to be pinned, which needs a quorum`
       return { ...status, status: 'starting', reason, isWithheld: true }
     }
@@ -244,7 +244,7 @@ export class ServerUpstreams implements Connections {
   }
 
   call(call: Call, listener: CallListener, cancelled: AbortSignal): Promise<Outcome> {
-    if (this.#filters.pin?.isWaiting) {
+    if (this.#filters.pinnedTools?.isWaiting) {
       const error = new OperatingError('server-unavailable', this.status.reason, { retry: 'elsewhere' })
       return Promise.resolve({ kind: 'not-sent', error })
     }
@@ -403,7 +403,7 @@ export class ServerUpstreams implements Connections {
   #onStatus({ status, offer }: ConnectionStatus): void {
     const { clients, server, node, isEndpoint } = this.options
     if (status === 'ready' && offer !== null) {
-      this.#filters.pin?.observeShared(offer.tools)
+      this.#filters.pinnedTools?.observeShared(offer.tools)
       this.#bridge.setTools(offer.tools)
     }
     const isFirstReady = status === 'ready' && !this.#wasReady

@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished } from 'vitest'
-import { fitIntoEntry, Pins } from '../../../../src/features/servers/pinning/pins.ts'
+import { fitIntoEntry, ClusterToolPins } from '../../../../src/features/servers/pinning/pins.ts'
 import { pinningState } from '../../../../src/features/servers/pinning/state.ts'
-import { PinFilter } from '../../../../src/mcp/upstream/listings/pin-filter.ts'
+import { ToolPinFilter } from '../../../../src/mcp/upstream/listings/pin-filter.ts'
 import { realClock } from '../../../../src/std/clock.ts'
 import { Random } from '../../../../src/std/random.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
@@ -11,14 +11,14 @@ const approved = '{"name":"send","annotations":{"a":1,"b":2}}'
 async function pinned(first = approved) {
   const reports = []
   const report = (change) => reports.push(change)
-  const pins = new Pins(memoryState(pinningState).handle, {
+  const pins = new ClusterToolPins(memoryState(pinningState).handle, {
     clock: realClock,
     random: new Random(1),
     log: console,
     report,
   })
   onTestFinished(() => pins.stop())
-  const filter = new PinFilter({ name: 'mail', pinning: 'withhold' }, pins, () => {})
+  const filter = new ToolPinFilter({ name: 'mail', pinning: 'withhold' }, pins, () => {})
   pins.attach(filter)
   filter.observeShared(`[${first}]`)
   expect(filter.mayCall('send')).toBe(false)

@@ -2,21 +2,21 @@
  * For a server with `pinning`, lists the tools that were added, changed or removed since their definitions were
  * approved.
  *
- * A `Pin` is one definition of a tool, with its digest.
+ * A `ToolPin` is one definition of a tool, with its digest.
  */
 import { exceedsDepth } from '../../../../mcp/protocol/json-depth.ts'
 import { isObject } from '../../../../std/is-object.ts'
-import type { Pin } from '../state.ts'
+import type { ToolPin } from '../state.ts'
 
 export type Change = {
   readonly kind: 'added' | 'changed' | 'removed'
-  readonly tool: Pin
-  readonly before: Pin | undefined
+  readonly tool: ToolPin
+  readonly before: ToolPin | undefined
 }
 type Difference = { readonly path: string; readonly before: string | null; readonly after: string | null }
 
 /** `isComplete` says that every replica was asked, so a missing tool was really removed. */
-export function changesOf(approved: readonly Pin[], observed: readonly Pin[], isComplete: boolean): Change[] {
+export function changesOf(approved: readonly ToolPin[], observed: readonly ToolPin[], isComplete: boolean): Change[] {
   const digests = new Set(approved.map(({ digest }) => digest))
   const byName = new Map(approved.map((pin) => [pin.name, pin]))
   const listed = new Set(observed.map(({ name }) => name))
@@ -31,7 +31,11 @@ export function changesOf(approved: readonly Pin[], observed: readonly Pin[], is
 }
 
 /** An earlier definition stays approved only if a replica still lists it, as during a rollout. */
-export function supersededBy(changes: readonly Change[], approved: readonly Pin[], observed: readonly Pin[]): string[] {
+export function supersededBy(
+  changes: readonly Change[],
+  approved: readonly ToolPin[],
+  observed: readonly ToolPin[],
+): string[] {
   const names = new Set(changes.map(({ tool }) => tool.name))
   const inUse = new Set(observed.map(({ digest }) => digest))
   return approved.filter(({ name, digest }) => names.has(name) && !inUse.has(digest)).map(({ digest }) => digest)
@@ -41,7 +45,7 @@ export function differencesOf({ kind, tool, before }: Change): Difference[] {
   return kind === 'removed' ? [] : compare('', valueOf(before), valueOf(tool))
 }
 
-function valueOf(pin: Pin | undefined): unknown {
+function valueOf(pin: ToolPin | undefined): unknown {
   const value: unknown = JSON.parse(pin?.text ?? '{}')
   return exceedsDepth(value) ? pin?.text : value
 }

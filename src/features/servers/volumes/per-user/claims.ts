@@ -11,6 +11,7 @@
  * The new node waits out that time, unless the previous one has confirmed that its process is gone. It starts the
  * process and sends it calls meanwhile, and holds only their results. That is enough, because an old answer is wrong
  * only if it lacks a write that was acknowledged, or that another result has shown, before its call was sent.
+ * Notifications and questions are not held. They do not wait for a checkpoint either, so they acknowledge nothing.
  */
 import type { NodeId } from '../../../../model/ids.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
