@@ -2,6 +2,7 @@
 import { execFileSync } from 'node:child_process'
 import { readdirSync } from 'node:fs'
 import { expect, it } from 'vitest'
+import { waitFor } from '../../wait.ts'
 import { apiKeysOf, send, sendUntil } from '../security/principals.ts'
 import { hasSandbox, publish, registry, running, token, usePackageCluster } from './package-bed.ts'
 
@@ -20,7 +21,14 @@ async function ok(who: string, route: string, body?: object) {
 }
 
 const when = (name: string, condition) => sendUntil(running(), 'admin', `GET /servers/${name}`, condition)
-const settled = (name: string) => when(name, ({ isServing, updating }) => isServing && !updating)
+
+/** It may have to wait for npm, which is slow on a busy machine. */
+function settled(name: string) {
+  let shown
+  const probe = async () => (shown = await ok('admin', `GET /servers/${name}`)).isServing && !shown.updating && shown
+  return waitFor(() => `server ${name} to settle: ${JSON.stringify(shown)}`, probe, 120_000, 200)
+}
+
 const run = async (who: string, name: string, code: string) =>
   (await ok(who, `POST /tools/${name}__read/call`, { arguments: { code } })).result.structuredContent.value
 const entry = { command: 'npx', args: ['-y', 'notes'], package: true, rollout: { healthyMs: 0 } }
@@ -62,15 +70,24 @@ it.runIf(hasSandbox)(
 )
 
 it('does not let an operator give newer code a secret of the admin', async () => {
+  const env = { NPM_TOKEN: '${credential:npm}' }
+  await ok('admin', 'POST /servers', { name: 'secretive', ...entry, env, isolation: 'principal' })
+  await settled('secretive')
   publish('notes', '2.0.0')
   const warnings = [expect.stringContaining('was not resolved again')]
-  expect(await ok('ops', 'POST /servers/apart/restart', {})).toMatchObject({ resolving: false, warnings })
-  await ok('ops', 'PATCH /servers/apart', { protocol: 'legacy' })
-  await settled('apart')
-  expect((await ok('ops', 'PATCH /servers/apart', {})).warnings).toEqual(expect.arrayContaining(warnings))
-  expect(await settled('apart')).toMatchObject({ version: 2, package: { version: '1.0.0' } })
-  await ok('admin', 'POST /servers/apart/restart', {})
-  expect(await settled('apart')).toMatchObject({ version: 3, package: { version: '2.0.0' } })
+  expect(await ok('ops', 'POST /servers/secretive/restart', {})).toMatchObject({ resolving: false, warnings })
+  await ok('ops', 'PATCH /servers/secretive', { protocol: 'legacy' })
+  await settled('secretive')
+  expect((await ok('ops', 'PATCH /servers/secretive', {})).warnings).toEqual(expect.arrayContaining(warnings))
+  expect(await settled('secretive')).toMatchObject({ version: 2, package: { version: '1.0.0' } })
+  await ok('admin', 'POST /servers/secretive/restart', {})
+  expect(await settled('secretive')).toMatchObject({ version: 3, package: { version: '2.0.0' } })
+})
+
+it('keeps the package at a restart if a user has files beside its code', async () => {
+  const warnings = [expect.stringContaining('because it writes files beside its code')]
+  expect(await ok('admin', 'POST /servers/apart/restart', {})).toMatchObject({ resolving: false, warnings })
+  expect(await settled('apart')).toMatchObject({ package: { version: '1.0.0' } })
 })
 
 it('wakes in the same copy, and leaves neither that nor its home to a later server of the name', async () => {
