@@ -82,6 +82,13 @@ export function namesUnder(path: readonly PropertyKey[]): string[] {
   return bare instanceof z.ZodObject ? Object.keys(bare.shape) : []
 }
 
+/** Like `namesUnder`, and also for a map that is transformed after it has been read, such as `package`. */
+export function writableNamesUnder(path: readonly PropertyKey[]): string[] {
+  const schema = schemaAt(path)
+  const bare = schema === undefined ? undefined : unwrap(schema, 'in')
+  return bare instanceof z.ZodObject ? Object.keys(bare.shape) : []
+}
+
 function keysUnder(schema: z.ZodType, path: readonly string[]): Key[] {
   const note = noteOf(schema)
   if (note !== undefined) return [{ path, note }]
@@ -99,12 +106,14 @@ function childOf(schema: z.ZodType, step: string): z.ZodType | undefined {
   return (Object.hasOwn(bare.shape, step) ? bare.shape[step] : bare.def.catchall) as z.ZodType | undefined
 }
 
-function unwrap(schema: z.ZodType): z.ZodType {
-  if (schema instanceof z.ZodPipe) return unwrap(schema.out as z.ZodType)
+/** `side` chooses between the input of a transform and the transform itself. */
+function unwrap(schema: z.ZodType, side: 'in' | 'out' = 'out'): z.ZodType {
+  if (schema instanceof z.ZodPipe)
+    return unwrap((schema.out instanceof z.ZodTransform ? schema[side] : schema.out) as z.ZodType, side)
   const isWrapper =
     schema instanceof z.ZodDefault ||
     schema instanceof z.ZodPrefault ||
     schema instanceof z.ZodNullable ||
     schema instanceof z.ZodOptional
-  return isWrapper ? unwrap(schema.unwrap() as z.ZodType) : schema
+  return isWrapper ? unwrap(schema.unwrap() as z.ZodType, side) : schema
 }

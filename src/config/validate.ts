@@ -5,7 +5,7 @@ import { pastedHint } from './document/pasted.ts'
 import type { Path } from './document/tree.ts'
 import { noteOf } from './keys.ts'
 import { fromText } from './override.ts'
-import { configSchema, namesUnder, schemaAt, type Config } from './schema.ts'
+import { configSchema, namesUnder, schemaAt, writableNamesUnder, type Config } from './schema.ts'
 import { isSecretPath, masked } from './secret-keys.ts'
 import type { Source } from './source.ts'
 import { lineInsteadOf } from './dialects/foreign-keys.ts'
@@ -64,7 +64,7 @@ function unknownKey(section: Path, name: string, value: unknown): string {
   if (instead !== undefined) return `unknown key; ${instead}`
   const pasted = pastedHint(name)
   if (pasted !== '') return `unknown key${pasted}`
-  const names = namesUnder(section)
+  const names = writableNamesUnder(section)
   const distanceTo = (known: string): number => distance(name.toLowerCase(), known.toLowerCase())
   const [nearest] = names.toSorted((a, b) => distanceTo(a) - distanceTo(b))
   if (nearest !== undefined && distanceTo(nearest) <= Math.max(2, name.length / 3))

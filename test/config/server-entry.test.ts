@@ -33,6 +33,8 @@ it.each([
   [{ url, bearer_token_env_var: 'PRIVATE' }, 'PRIVATE is not listed'],
   [{ url: `${url}/\${userHome}` }, 'userHome is not listed'],
   [{ command: 'x', envFile: '.env' }, 'envFile: only allowed in a configuration file'],
+  [{ command: 'a', package: { includes: ['build'] } }, 'package.includes: unknown key; did you mean include?'],
+  [{ command: 'a', volume: { colour: 1 } }, 'volume.colour: unknown key; expected one of bytesMax'],
   [{ endpoints: [{ url, tier: 'last' }] }, 'endpoints[0].tier: expected one of primary'],
   [{ endpoints: [{}] }, 'endpoints[0].url: expected an http'],
   [{ url, retry: { maxAttempts: 0 } }, 'retry.maxAttempts: expected a whole number'],
