@@ -140,7 +140,8 @@ async function start(parts: PackageParts): Promise<Loaded> {
   })
   let wasLeader = isLeader()
   consensus.onStatus(() => wasLeader !== (wasLeader = isLeader()) && agent.trigger())
-  cluster.watch(({ members }) => members && agent.trigger())
+  // A new server's replicas appear just after the server, and their nodes must not wait like the others.
+  cluster.watch(({ members, catalog }) => (members || (catalog && agent.isWaiting)) && agent.trigger())
   userData.watch(() => agent.trigger())
   const stop = (): Promise<void> => {
     machine.stop()
