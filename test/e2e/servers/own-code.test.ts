@@ -103,6 +103,14 @@ it('deploys each edit until it is interrupted, and keeps the last good version a
   await run('edited', `fs.writeFileSync(process.env.HOME + '/data', 'mine')`, { tool: 'write' })
   const answer = () => run('edited', `return [version, fs.readFileSync(process.env.HOME + '/data', 'utf8')]`)
 
+  const failing = directoryWith({
+    ...project(1),
+    'package.json': JSON.stringify({ scripts: { preinstall: 'exit 1' } }),
+    'package-lock.json': JSON.stringify({ lockfileVersion: 3, packages: { '': { hasInstallScript: true } } }),
+  })
+  const failed = await quorate('server', 'update', 'edited', '--upload', failing, '--install')
+  expect(failed).toMatchObject({ code: 1, stderr: expect.stringContaining('last output of the install') })
+
   const watch = spawnCli(['server', 'update', ...upload, '--watch'], { env: { QUORATE_URL: running().url } })
   onTestFinished(() => void watch.kill('SIGKILL'))
   let printed = ''
@@ -119,17 +127,18 @@ it('deploys each edit until it is interrupted, and keeps the last good version a
     writeFileSync(path.join(directory, 'build/main.mjs'), text)
   }
   await prints(/included by the server's package.include: "build"\n[^]*watching/)
+  expect(printed).not.toContain('last output of the install')
   build(code(2))
-  await prints(/version 2 of server edited serves after/)
+  await prints(/version 3 of server edited serves after/)
   expect(await answer()).toEqual([2, 'mine'])
 
   writeFileSync(path.join(directory, 'build/main.mjs'), 'console.error("line", "one"); throw new Error("typo")')
-  await prints(/version 3 failed.*\nversion 2 of server edited serves again/)
+  await prints(/version 4 failed.*\nversion 3 of server edited serves again/)
   await prints(/\tline one\n/)
   expect(await answer()).toEqual([2, 'mine'])
 
   build(code(4))
-  await prints(/version 4 of server edited serves after/)
+  await prints(/version 5 of server edited serves after/)
   watch.kill('SIGINT')
   expect(await once(watch, 'exit')).toEqual([0, null])
   expect(await answer()).toEqual([4, 'mine'])

@@ -136,8 +136,9 @@ class Watch {
   #report(server: Server, rolloutId: number | null, tookMs: number): void {
     const { terminal, report, name } = this.#invocation
     const { rollout, version, install, isServing, problem } = server
-    if (install?.error) printInstallOutput(terminal, install)
     const hasFailed = rollout.id === rolloutId && rollout.status === 'rolled-back'
+    // The server also shows the failed install of an earlier version.
+    if (install?.error && (hasFailed || !isServing)) printInstallOutput(terminal, install)
     if (hasFailed) say(terminal, oneLine(`version ${rollout.version} failed: ${rollout.reason}`))
     const time = hasFailed ? 'again' : `after ${(tookMs / 1000).toFixed(1)} s`
     const state = isServing ? `serves ${time}` : `does not work: ${problem}`
