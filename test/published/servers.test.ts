@@ -160,7 +160,7 @@ describe.runIf(failsOver)('while the registry is off', () => {
 
   beforeAll(async () => {
     for (const name of running)
-      if (servers[name].writes) homes.set(name, (await show(name)).definition.placement.where.id)
+      if (servers[name].writes) homes.set(name, (await show(name)).definition.placement.where.node)
     for (const name of running)
       await waitFor(
         `copies of ${name}`,
