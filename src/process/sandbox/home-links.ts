@@ -69,6 +69,7 @@ function entriesOf(directory: string): string[] | null {
 /**
  * Shell commands. Several processes may share the home, so a link that stays is never removed. The server's own files
  * win. A directory that it made while it missed the node's is moved aside, or allowing that one would change nothing.
+ * A volume may bring the links of a node with another home, which are replaced.
  */
 export function homeLinksScript({ home, nodeHome, paths, isDefault }: HomeLinks): string {
   return `(
@@ -77,8 +78,8 @@ cd ${shellWord(home)} || exit
 is_linked() { [ "$(readlink "./$1")" = "$outside/$1" ]; }
 set -- ${paths.map(shellWord).join(' ')}
 [ -f ${record} ] && while IFS= read -r old; do
-  for name; do [ "$name" = "$old" ] && continue 2; done
-  is_linked "$old" && rm -f "./$old"
+  for name; do [ "$name" = "$old" ] && is_linked "$old" && continue 2; done
+  case "$(readlink "./$old")" in /*/"$old") rm -f "./$old" ;; esac
 done <${record}
 rm -f ${record}
 for name; do
