@@ -140,8 +140,9 @@ async function start(parts: PackageParts): Promise<Loaded> {
   })
   let wasLeader = isLeader()
   consensus.onStatus(() => wasLeader !== (wasLeader = isLeader()) && agent.trigger())
-  // A new server's replicas appear just after the server, and their nodes must not wait like the others.
-  cluster.watch(({ members, catalog }) => (members || (catalog && agent.isWaiting)) && agent.trigger())
+  cluster.watch(({ members }) => members && agent.trigger())
+  // A new server's replica may be placed just after the server appears, and its node must not wait like the others.
+  upstreams.onChange(() => agent.isWaiting && agent.trigger())
   userData.watch(() => agent.trigger())
   const stop = (): Promise<void> => {
     machine.stop()
