@@ -132,6 +132,22 @@ describe('sessions', () => {
       expect((await serverWhen('edited', (view) => view.rollout.status === 'rolled-back')).version).toBe(2)
     }))
 
+  it('start on all nodes together in a quick rollout, and a broken edit leaves all of them serving', () =>
+    onThreeNodes(async ({ cluster, api, add, call, serverWhen }) => {
+      await add('edited', { placement: { replicas: 3 } }, 3)
+      const { echo } = cluster.scripts
+      cluster.scripts.echo = (process) => process.sleep(2000).then(() => echo(process))
+      const editedAt = cluster.time.elapsed
+      await api('PATCH /servers/edited?quick=true', { env: { A: '1' } })
+      await serverWhen('edited', ({ version, updating }) => version === 2 && !updating)
+      expect(cluster.time.elapsed - editedAt).toBeLessThan(2 * 2000)
+
+      await api('PATCH /servers/edited?quick=true', { args: crashing })
+      for (const node of ['n1', 'n2', 'n3']) await call('edited__read', node)
+      const { replicas } = await serverWhen('edited', (view) => view.rollout.status === 'rolled-back' && !view.updating)
+      expect(replicas.map(({ isServing }) => isServing)).toEqual([true, true, true])
+    }))
+
   it('outlive a rebalance and a drain, while new ones go to the replacement', () =>
     onThreeNodes(async ({ add, drain, undrain, hostsOf, serverWhen, connect }) => {
       await add('ballast', { placement: { replicas: 1, where: { node: 'n1' } } })

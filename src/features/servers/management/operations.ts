@@ -259,7 +259,9 @@ export const serverUpdate = defineOperation({
       quick: z
         .boolean()
         .optional()
-        .describe('Roll out without `healthyMs` and `drainMs`, and roll back after a failure. Needs feature level 13.'),
+        .describe(
+          'Update all nodes at once, without `healthyMs` and `drainMs`, and roll back after a failure. Needs feature level 13.',
+        ),
       allowNamedHosts: z
         .boolean()
         .optional()

@@ -53,7 +53,7 @@ export class RolloutController {
       if (leftMs > 0) recheckInMs = Math.min(recheckInMs, leftMs)
       return decide(rollout, {
         ...placed,
-        settings: { ...rolloutSettingsOf(entry.policy), ...(rollout.isQuick && { onFailure: 'rollback' }) },
+        settings: { ...rolloutSettingsOf(entry.policy), ...(rollout.isQuick && quickSettings) },
         stopsFirst: stopsFirst(entry),
         isStalled: leftMs <= 0,
       })
@@ -113,6 +113,8 @@ function userStartsMs({ policy }: RegistryEntry, { steps }: Rollout): number {
   return sharingOf(policy).hasFilesPerUser && states.has('draining') && !states.has('starting') ? 600_000 : 0
 }
 
+/** Somebody waits for each edit, so no node waits for another. */
+const quickSettings = { parallel: Infinity, onFailure: 'rollback' } as const
 /** How long a rollout without a target waits to learn whether a node is up. */
 const suspectWaitMs = 5000
 const reportMarginMs = 30_000
