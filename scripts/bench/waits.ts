@@ -49,17 +49,18 @@ async function measure(wait: Wait, build: string, bed: Bed): Promise<void> {
 for (let round = 0; round < Number(flags.rounds); round += 1)
   for (const [build, cli] of round % 2 === 0 ? builds : [...builds].toReversed()) {
     await using bed = await Bed.start(cli, flags.keep && `${flags.keep}/${build}-${round}`)
-    for (const wait of waits) await measure(wait, build, bed)
+    for (const wait of waits) if (build === 'now' || !wait.isNew) await measure(wait, build, bed)
   }
 
 const msOf = ({ name }: Wait, column: string): number => median(times.get(`${name}/${column}`) ?? [])
+const cellOf = (ms: number): string => (Number.isNaN(ms) ? '-' : ms.toFixed(ms < 10 ? 1 : 0))
 const columns = ['direct', ...[...builds.keys()].toReversed()]
 printTable(
   ['wait, ms', 'beside', ...columns, 'now/direct'],
   waits.map((wait) => [
     wait.name,
     wait.beside,
-    ...columns.map((column) => msOf(wait, column).toFixed(msOf(wait, column) < 10 ? 1 : 0)),
+    ...columns.map((column) => cellOf(msOf(wait, column))),
     (msOf(wait, 'now') / msOf(wait, 'direct')).toFixed(2),
   ]),
 )

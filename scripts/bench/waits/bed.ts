@@ -18,6 +18,8 @@ export type Wait = {
   readonly beside: string
   /** How often it is measured in one round. */
   readonly turns?: number
+  /** The last release cannot do it. */
+  readonly isNew?: boolean
   /** Only the two actions are timed. */
   prepare(bed: Bed): Promise<{ through: Action; directly: Action }>
 }

@@ -1,6 +1,7 @@
 /** The waits for a server's process: when it is added, first called, updated, and after its node is killed. */
+import { spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
-import { appendFileSync, cpSync, readFileSync } from 'node:fs'
+import { appendFileSync, cpSync, readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { waitFor } from '../../../test/wait.ts'
 import { repositoryRoot } from '../../lib/node-process.ts'
@@ -48,6 +49,36 @@ function addUpload(size: 'small' | 'large'): Wait {
   }
 }
 
+/** The edit changes the answer to a call without a text. */
+const editWait: Wait = {
+  name: 'watch: from a save to the new answer',
+  beside: 'its start and a call',
+  turns: 3,
+  isNew: true,
+  async prepare(bed) {
+    const { folder, command } = await bed.once('watched', async () => {
+      const project = bed.project()
+      await bed.upload('watched', project.folder)
+      await bed.call('admin', 'watched')
+      const args = [bed.cli, 'server', 'update', 'watched', '--upload', project.folder, '--watch']
+      const watch = spawn(process.execPath, args, { env: { ...process.env, ...bed.env }, stdio: 'ignore' })
+      bed.defer(() => watch.kill('SIGINT'))
+      return project
+    })
+    await bed.settle()
+    const [file, answer] = [path.join(folder, 'server.mjs'), randomUUID()]
+    const edited = readFileSync(file, 'utf8').replace(/(?<=\.text \?\? ")[^"]*/, answer)
+    const isNew = async (): Promise<boolean> => JSON.stringify(await bed.call('admin', 'watched', {})).includes(answer)
+    return {
+      directly: () => bed.startAndCall(command),
+      async through() {
+        writeFileSync(file, edited)
+        await waitFor('the new answer', isNew, 60_000, 50)
+      },
+    }
+  },
+}
+
 export const serverWaits: readonly Wait[] = [
   {
     name: "a user's first call",
@@ -75,12 +106,13 @@ export const serverWaits: readonly Wait[] = [
       }
     },
   },
+  editWait,
   addUpload('small'),
   addUpload('large'),
   addPublished('memory', 'npx', '-y', '@modelcontextprotocol/server-memory'),
   addPublished('notion', 'npx', '-y', '@notionhq/notion-mcp-server'),
   addPublished('time', 'uvx', 'mcp-server-time'),
-  addPublished('atlassian', 'uvx', 'mcp-atlassian'),
+  addPublished('excel', 'uvx', 'excel-mcp-server', 'stdio'),
 ]
 
 /** It leaves two nodes, so it comes last. */
