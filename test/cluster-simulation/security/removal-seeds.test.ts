@@ -56,7 +56,7 @@ it.each(seeds)('lets nothing act for a removed person, with seed %i', { timeout:
     const settleIn = async (person) => {
       const { id, name } = person
       const key = id.startsWith('key:')
-        ? (await insist(adminKey, 'POST /keys', { name, roles: ['operator'] })).key
+        ? (await insist(adminKey, 'POST /keys', { name, roles: ['operator'], fresh: false })).key
         : tokenFor(name, ['ops'])
       const era = removalsOf(person)
       Object.assign(person, { key, era })

@@ -66,7 +66,8 @@ it.each(['jwt:ada', 'key:ada'])(
   (id) =>
     play({}, async (cluster, calls) => {
       const isKey = id.startsWith('key:')
-      const newKey = async () => (await cluster.admin('POST /keys', { name: 'ada', roles: ['admin'] })).key
+      const newKey = async () =>
+        (await cluster.admin('POST /keys', { name: 'ada', roles: ['admin'], fresh: false })).key
       const key = isKey ? await newKey() : tokenFor('ada', ['platform'])
       const grant = isKey ? await signIn(cluster, key) : null
       const { acting, run } = await settleIn(cluster, key)
