@@ -93,7 +93,7 @@ it('lets a client start a workflow, and an approver edit its draft and find the 
   await button(page, 'Approve').click()
   const dialog = page.getByRole('dialog')
   expect(await dialog.getByLabel('Reply').inputValue()).toBe(approval.data.reply)
-  expect(await dialog.getByLabel('pin').inputValue()).toBe('')
+  expect(await dialog.getByLabel('pin').inputValue()).toBe('[redacted]')
   await expectAccessible(page, 'step-form')
   await dialog.getByLabel('Reply').fill('It ships on Monday.')
   await dialog.getByLabel('refund').clear()
@@ -113,6 +113,7 @@ it('lets a client start a workflow, and an approver edit its draft and find the 
   expect(steps.review.output.data).toEqual({
     reply: 'It ships on Monday.',
     cc: '',
+    pin: '[redacted]',
     copies: ['bo', 'cy'],
     labels: ['late', 'damaged'],
   })
