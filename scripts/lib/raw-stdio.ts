@@ -11,6 +11,7 @@ export type StdioCommand = {
   readonly command: string
   readonly args: readonly string[]
   readonly env?: Readonly<Record<string, string>>
+  readonly cwd?: string
 }
 
 export class RawStdio {
@@ -22,7 +23,7 @@ export class RawStdio {
   readonly #ended: Promise<void>
 
   private constructor(command: StdioCommand) {
-    this.#child = spawn(command.command, command.args, { env: { ...process.env, ...command.env } })
+    this.#child = spawn(command.command, command.args, { cwd: command.cwd, env: { ...process.env, ...command.env } })
     let said = ''
     this.#child.stderr.on('data', (chunk: Buffer) => (said = (said + chunk.toString()).slice(-2000)))
     this.#child.stdin.on('error', () => undefined)
