@@ -234,6 +234,8 @@ describe('a proxied command', () => {
     const outer = defineServer({ name: 'outer' })
     await expect(outer.mount('p', proxy({ command: 'no-such-command' }, { logger }))).rejects.toThrow('no-such-command')
     await expect(outer.mount('p', proxy({ ...pidServer, sandbox: true }))).rejects.toThrow('"sandbox" needs a node')
+    const listening = proxy({ ...pidServer, listen: { port: 8000 } })
+    await expect(outer.mount('p', listening)).rejects.toThrow('"listen" needs a node')
     await expect(outer.mount('p', { url: 'http://127.0.0.1:1' })).rejects.toThrow('proxy({ url })')
     await outer.mount('p', notes('a'))
   })

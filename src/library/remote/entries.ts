@@ -11,6 +11,8 @@ import type { Log } from '../../std/log/log.ts'
 
 /** Ignoring one of these would leave a server less confined, limited or durable than its entry says. */
 const nodeKeys = [
+  // It implies a sandbox, and the error must name the key that was written.
+  'listen',
   'sandbox',
   'volume',
   'package',
