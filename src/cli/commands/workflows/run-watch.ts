@@ -48,8 +48,11 @@ export async function watchRun(
       if (!isOutage || answeredAt === undefined || performance.now() - answeredAt > outageMaxMs) throw error
       display.note(`waiting for the cluster: ${error.message}`)
     }
-    // A large run is polled less often.
-    await pause(Math.min(2000, Math.max(pollDelayMs(startedAt), 4 * (performance.now() - askedAt))), { signal })
+    // A large run is polled less often. The first answers are slow for any run, because their code is still loading.
+    const now = performance.now()
+    await pause(Math.max(pollDelayMs(startedAt), Math.min(2000, 4 * (now - askedAt), (now - startedAt) / 4)), {
+      signal,
+    })
   }
   display.note(`the run continues; to stop it: ${onward(terminal, options, `run cancel ${id}`)}`)
   return exitCodes.interrupted
