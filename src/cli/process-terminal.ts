@@ -3,7 +3,6 @@ import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import { isStderrJournal, withPriority } from '../std/os/journal.ts'
 import { ownName } from './own-name.ts'
-import { skipParserOptimization } from './quick-exit.ts'
 import { exitCodes, type ExitCode } from './exit-codes.ts'
 import { type Output, type Terminal } from './printers/terminal.ts'
 
@@ -45,7 +44,7 @@ export async function withProcessTerminal(
   process.stderr.on('error', () => undefined)
 
   let stdinIsUsed = false
-  let restoreFlags: (() => void) | undefined
+  let isClient = false
   const terminal: Terminal = {
     stdout: process.stdout,
     stderr: isStderrJournal() ? journal : process.stderr,
@@ -62,17 +61,11 @@ export async function withProcessTerminal(
     interrupted: interrupt.signal,
     insisted: insistence.signal,
     onHangup: (listener) => void (hangup = listener),
-    onClient() {
-      // The bridge and a new node run for long, and pass no `onClientDone`.
-      if (onClientDone !== undefined) restoreFlags ??= skipParserOptimization()
-    },
+    onClient: () => void (isClient = true),
   }
 
   process.exitCode = await run(terminal)
-  if (restoreFlags !== undefined && process.exitCode === exitCodes.done) {
-    restoreFlags()
-    onClientDone?.()
-  }
+  if (isClient && process.exitCode === exitCodes.done) onClientDone?.()
   if (stdinIsUsed) process.stdin.destroy()
   // Unread log output would keep the process alive forever.
   setInterval(() => {
