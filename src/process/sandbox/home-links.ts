@@ -12,6 +12,7 @@ import { homedir } from 'node:os'
 import path from 'node:path'
 import { mentionedPaths, type Mentioning } from '../../model/server/mentions.ts'
 import { homeLinksRecord as record, isWithin, type SandboxSettings } from '../../model/server/sandbox.ts'
+import { volumeVariable } from '../../model/server/volume.ts'
 import { shellWord } from '../../std/text/shell-word.ts'
 import { mountAround, type Mount } from './mount-plan.ts'
 import { realPath } from './real-path.ts'
@@ -21,7 +22,7 @@ export type HomeLinks = {
   readonly nodeHome: string
   /** Relative to both homes. None lies below another. */
   readonly paths: readonly string[]
-  /** False for a volume or another home that the entry has chosen, in which nothing may be moved. */
+  /** False if the entry has set `HOME` to a folder other than its volume. Nothing there may be moved. */
   readonly isDefault: boolean
 }
 
@@ -51,7 +52,8 @@ export function homeLinksOf(
     .filter((each) => !below.some((other) => other !== each && isWithin(each, other)))
     .flatMap(linksFor)
   if (paths.length === 0 && lstatSync(path.join(home, record), { throwIfNoEntry: false }) === undefined) return null
-  return { home, nodeHome, paths, isDefault: entry.env['HOME'] === undefined }
+  const isDefault = [undefined, entry.env[volumeVariable]].includes(entry.env['HOME'])
+  return { home, nodeHome, paths, isDefault }
 }
 
 const entriesMax = 64
@@ -68,7 +70,8 @@ function entriesOf(directory: string): string[] | null {
 
 /**
  * Shell commands. Several processes may share the home, so a link that stays is never removed. The server's own files
- * win. A directory that it made while it missed the node's is moved aside, or allowing that one would change nothing.
+ * win. But when the entry first names a directory, one that the server has made in its place is moved aside, or allowing
+ * the node's would change nothing. It returns when the entry no longer names that directory, as after a rollback.
  * A volume may bring the links of a node with another home, which are replaced.
  */
 export function homeLinksScript({ home, nodeHome, paths, isDefault }: HomeLinks): string {
@@ -78,14 +81,20 @@ cd ${shellWord(home)} || exit
 is_linked() { [ "$(readlink "./$1")" = "$outside/$1" ]; }
 set -- ${paths.map(shellWord).join(' ')}
 [ -f ${record} ] && while IFS= read -r old; do
-  for name; do [ "$name" = "$old" ] && is_linked "$old" && continue 2; done
+  is_named=false
+  for name; do [ "$name" = "$old" ] && is_named=true; done
+  $is_named && is_linked "$old" && continue
   case "$(readlink "./$old")" in /*/"$old") rm -f "./$old" ;; esac
+  ${isDefault} && ! $is_named && [ -d "./$old.own" ] && [ ! -e "./$old" ] && mv -T "./$old.own" "./$old"
 done <${record}
+for name; do
+  grep -qsxF -e "$name" ${record} && continue
+  ${isDefault} && [ -d "./$name" ] && [ ! -L "./$name" ] && ! rmdir "./$name" 2>/dev/null && mv -T "./$name" "./$name.own" &&
+    printf 'quorate: ~/%s is now the directory that the entry names, and that of the server is at ~/%s.own\\n' "$name" "$name" >&2
+done
 rm -f ${record}
 for name; do
   printf '%s\\n' "$name" >>${record}
-  ${isDefault} && [ -d "./$name" ] && [ ! -L "./$name" ] && ! rmdir "./$name" 2>/dev/null && mv -T "./$name" "./$name.own" &&
-    printf 'quorate: ~/%s is now the directory that the entry names, and that of the server is at ~/%s.own\\n' "$name" "$name" >&2
   is_linked "$name" || { mkdir -p "$(dirname "./$name")" && ln -sT "$outside/$name" "./$name"; } 2>/dev/null || is_linked "$name" ||
     printf 'quorate: ~/%s is a file of the server, so the one that the entry names is only at %s\\n' "$name" "$outside/$name" >&2
 done
