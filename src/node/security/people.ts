@@ -15,7 +15,16 @@ import type { HoldingPorts } from '../../state/holding-source.ts'
 import type { NodeBase, Parts } from '../parts.ts'
 
 type PeopleParts = Parts<
-  'access' | 'cluster' | 'dataOwners' | 'fileInventory' | 'operations' | 'peers' | 'people' | 'revocations' | 'sessions'
+  | 'access'
+  | 'cluster'
+  | 'dataOwners'
+  | 'fileInventory'
+  | 'operations'
+  | 'peers'
+  | 'people'
+  | 'policies'
+  | 'revocations'
+  | 'sessions'
 >
 
 export function makePeopleDirectory(
@@ -53,6 +62,12 @@ export function wirePeople(parts: PeopleParts, chain: () => string | null): Hold
     holdings,
     keptKeys: parts.dataOwners,
     lapsedFileWarnings: (name, successor) => lapsedFileWarnings(parts.dataOwners, parts.fileInventory, name, successor),
+    policiesNaming: async (id) => {
+      const { current } = parts.policies.declared
+      if (current.length === 0) return []
+      const { namesPrincipal } = await import('../../features/security/rules/core/condition-lint.ts')
+      return current.filter((policy) => namesPrincipal(policy, id)).map(({ name }) => name)
+    },
     confirmEverywhere: () => confirmOnAllNodes(peers.rpc, members()),
     clock,
     random,

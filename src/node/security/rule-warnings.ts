@@ -2,6 +2,7 @@
  * Supplies the warnings of `quorate status` about roles, groups and policies that protect nothing, for example because
  * a name is mistyped. It gives the checks in features/security/rules/ this node's present view of the cluster.
  */
+import { principalOf } from '../../features/security/access/core/policy.ts'
 import { openRoutesOf } from '../../features/security/policies/core/open-routes.ts'
 import { ruleWarnings } from '../../features/security/rules/core/lint.ts'
 import type { Subject } from '../../features/security/rules/core/subject.ts'
@@ -35,7 +36,9 @@ export function watchRules(
     const inputs = [current, policy, missing, policies]
     if (known?.inputs.every((input, at) => input === inputs[at])) return known.warnings
     const { isEnabled, roles, jwt } = policy
-    const keys = policy.keys.filter(({ status }) => status === 'active')
+    const keys = policy.keys
+      .filter(({ status }) => status === 'active')
+      .map((key) => ({ ...key, id: principalOf(key).id }))
     const { schedules, webhooks } = workflows.tables
     const subject: Subject = {
       origin: 'cluster',

@@ -222,3 +222,33 @@ it('a new key takes over from an earlier one of its name only if it is told to',
     expect(await successor((fields) => cluster.admin('POST /keys', fields))).toEqual([[], 403])
     expect(await successor((fields) => cluster.admin('POST /keys', { ...fields, fresh: false }))).toEqual([left, 200])
   }))
+
+it('a new key escapes a policy on its name only if it is asked to be fresh, and the status then says so', () => {
+  const policyOn = (name, when) => ({ name, tools: ['*'], when, deny: 'no' })
+  const policies = [
+    policyOn('not-bob', 'principal.id in ["key:admin2", "key:bob"]'),
+    policyOn('not-cy', 'principal.id.startsWith("key:cy") || principal.id == "key:cyd"'),
+  ]
+  return simulate({ nodes: 1, config: { ...config, policies } }, async (cluster) => {
+    const create = (route, name, more = {}) => cluster.send(adminKey, route, { name, roles: ['client'], ...more })
+    for (const name of ['bob', 'cy']) {
+      await cluster.must(await keyFor(cluster, name, 'operator'), `PUT /credentials/${name}`, { value: 'secret' })
+      expect(await refusalOf(create('POST /keys', name))).not.toContain('policy')
+      await cluster.admin(`DELETE /keys/${name}`)
+    }
+    for (const route of ['POST /keys', 'POST /invitations'])
+      expect(await refusalOf(create(route, 'bob'))).toMatch(/policy "not-bob" names key:bob.*--take-over.*--fresh/)
+    expect((await create('POST /keys', 'cy')).body).toMatchObject({
+      principal: expect.stringMatching(/^key:cy#/),
+      warnings: [],
+    })
+
+    expect((await create('POST /keys', 'bob', { fresh: false })).body.principal).toBe('key:bob')
+    await cluster.admin('DELETE /keys/bob')
+    const { principal, warnings } = (await create('POST /keys', 'bob', { fresh: true })).body
+    expect(warnings).toEqual([expect.stringContaining('policy "not-bob" names key:bob')])
+    await cluster.waitFor('the warning', async () =>
+      (await cluster.admin('GET /status')).warnings.some((each) => each.includes(`its principal is ${principal}`)),
+    )
+  })
+})

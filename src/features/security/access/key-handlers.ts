@@ -28,6 +28,8 @@ export type KeyPorts = {
   readonly keptKeys: { trackedIdsOf(name: string): string[]; release(ids: readonly string[]): Promise<void> }
   /** Warns of the files of earlier keys of this name, which a new key does not get. */
   readonly lapsedFileWarnings: (name: string, successor: string) => Promise<string[]>
+  /** The names of the policies whose condition tests for exactly this principal. */
+  readonly policiesNaming: (id: string) => Promise<string[]>
   /** Returns the nodes that have not applied what is committed. */
   readonly confirmEverywhere: () => Promise<readonly string[]>
   readonly clock: Clock
@@ -44,14 +46,13 @@ export function handleKeys(operations: OperationRegistry, ports: KeyPorts): void
   operations.register(keyCreate, async ({ name, roles, expiresInMs, fresh }, { request, timeoutMs }) => {
     await state.barrier(timeoutMs)
     checkGrantable(access, roles)
-    const left = heldByName(holdings, `key:${name}`)
-    const isFresh = fresh ?? left.length > 0
+    const { left, isFresh, policyWarnings } = await successionOf(ports, name, fresh)
     const key = drawKey(random)
     const createdAt = clock.now()
     const expiresAt = expiresInMs === undefined ? null : createdAt + expiresInMs
     const record = { name, roles, hash: sha256Hex(key), createdAt, createdBy: request.principal?.id ?? '', expiresAt }
     const view = keyView({ ...record, isFresh: isFresh || undefined })
-    const warnings = fresh ? [] : await ports.lapsedFileWarnings(name, view.principal)
+    const warnings = [...policyWarnings, ...(fresh ? [] : await ports.lapsedFileWarnings(name, view.principal))]
     const result = await state.propose(isFresh ? 'createFreshKey' : 'createKey', record, { timeoutMs })
     if (result === 'name-taken') throw nameTaken(name)
     if (result === 'full') throw tooManyKeys()
@@ -224,7 +225,28 @@ async function endLeak(
 }
 
 /** What belongs to a principal's id, and so passes to the next key that has it. */
-export function heldByName(holdings: Holdings, id: string): HoldingViews {
+type Succession = { readonly left: HoldingViews; readonly isFresh: boolean; readonly policyWarnings: string[] }
+
+/**
+ * Decides whether a new key takes over what earlier keys of its name have left. A fresh key has another principal, so
+ * it would escape a policy that restricts the name. That never happens unless the caller has asked for a fresh key.
+ */
+export async function successionOf(ports: KeyPorts, name: string, fresh: boolean | undefined): Promise<Succession> {
+  const id = `key:${name}`
+  const left = heldByName(ports.holdings, id)
+  const isFresh = fresh ?? left.length > 0
+  // If the name is taken, the caller gets that error instead.
+  const policies = isFresh && activeKeysNamed(ports.access, name).length === 0 ? await ports.policiesNaming(id) : []
+  const unmatched = policies.map((policy) => `policy "${policy}" names ${id}, which does not match a fresh key`)
+  if (fresh === undefined && unmatched.length > 0)
+    throw new OperatingError(
+      'conflict',
+      `the new key would be fresh, because an earlier key ${name} has left ${left.map(({ text }) => text).join(', ')}; but ${unmatched[0]}. For the same person or program, add --take-over (fresh: false). Otherwise add --fresh, and put the new key's principal into the policy`,
+    )
+  return { left, isFresh, policyWarnings: unmatched.map((each) => `${each}; put the new key's principal into it`) }
+}
+
+function heldByName(holdings: Holdings, id: string): HoldingViews {
   return viewsOf(holdings.of({ id, roles: [] }, ({ onRevoke }) => onRevoke === 'passes'))
 }
 

@@ -18,10 +18,10 @@ import { sha256Hex } from '../../../std/hash.ts'
 import {
   checkGrantable,
   drawKey,
-  heldByName,
   keyView,
   nameTaken,
   secretTaken,
+  successionOf,
   tooManyKeys,
 } from '../access/key-handlers.ts'
 import type { KeyPorts } from '../access/key-handlers.ts'
@@ -47,7 +47,7 @@ const linkedUrlsMax = 3
 const catchUpMs = 2000
 
 export function handleInvitations(operations: OperationRegistry, ports: InvitationPorts): void {
-  const { access, holdings, random } = ports
+  const { access, random } = ports
   const { state } = access.policies
   const { invitations } = state.tables
 
@@ -58,8 +58,7 @@ export function handleInvitations(operations: OperationRegistry, ports: Invitati
     assert(request.principal !== null, 'an admin is authenticated')
     const { id, keyId, rotations = 0, roles: held } = request.principal
     const inviter = { id, roles: held, ...(keyId !== undefined && { keyId, rotations }) }
-    const left = heldByName(holdings, `key:${name}`)
-    const isFresh = input.fresh ?? left.length > 0
+    const { left, isFresh, policyWarnings } = await successionOf(ports, name, input.fresh)
     const ca = input.ca === undefined ? ownCa(ports) : checkedCa(input.ca)
     // A fresh key gets its id when the invitation is accepted.
     const fileWarnings = input.fresh ? [] : await ports.lapsedFileWarnings(name, isFresh ? 'NEW_KEY_ID' : `key:${name}`)
@@ -75,7 +74,7 @@ export function handleInvitations(operations: OperationRegistry, ports: Invitati
       replaced: result.replaced,
       takesOver: isFresh ? [] : left,
       declines: isFresh ? left : [],
-      warnings: [...warningsOf(ports, ca), ...fileWarnings],
+      warnings: [...warningsOf(ports, ca), ...policyWarnings, ...fileWarnings],
     }
   })
 

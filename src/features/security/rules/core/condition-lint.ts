@@ -25,6 +25,14 @@ export function conditionProblems(rule: Rule, named: NamedTools, subject: Subjec
   ].filter((problem) => problem !== null)
 }
 
+/** Whether the condition tests `principal.id` for exactly this id. */
+export function namesPrincipal({ when }: Rule['policy'], id: string): boolean {
+  if (!when?.includes(id)) return false
+  return comparisonsIn(when).some(
+    ({ kind, path, value }) => kind === 'equals' && path.join('.') === 'principal.id' && value === id,
+  )
+}
+
 type Analysis = { readonly reads: readonly (readonly string[])[]; readonly comparisons: readonly Comparison[] }
 
 const analyses = new WeakMap<Rule, Analysis>()
@@ -122,11 +130,13 @@ function nameMismatch(
   }
   if (name !== 'principal.id' || kind === 'contains' || ['system', ...idPrefixes].some((each) => fits(each)))
     return null
-  const ids = keys.map((key) => `key:${key.name}`)
+  const ids = keys.map((key) => key.id ?? `key:${key.name}`)
   if (!idPrefixes.some((prefix) => value.startsWith(prefix)))
     return `an id starts with its source; did you mean ${ids.includes(`key:${value}`) || jwt === null ? 'key' : 'jwt'}:${value}?`
   if (value.startsWith('jwt:') && jwt === null) return `auth.jwt is not set${placeOf(subject)}`
   if (!value.startsWith('key:') || ids.some((id) => fits(id))) return null
+  const fresh = ids.find((id) => id.startsWith(`${value}#`))
+  if (fresh !== undefined) return `the key of that name is fresh, and its principal is ${fresh}`
   return `there is no such key${placeOf(subject)}${suggestion(value, ids)}`
 }
 

@@ -25,8 +25,8 @@ export type Subject = {
     /** Whether an embedding program authenticates callers too. */
     readonly hasHook: boolean
     readonly roles: ReadonlyMap<string, Role>
-    /** The active ones. */
-    readonly keys: readonly { readonly name: string; readonly roles: readonly string[] }[]
+    /** The active ones. `id` is the principal, by default `key:NAME`. */
+    readonly keys: readonly { readonly id?: string; readonly name: string; readonly roles: readonly string[] }[]
     readonly jwt: JwtConfig | null
   }
   /** Whether the path was missing when the server's sandbox was built, or would be now. */
