@@ -272,6 +272,44 @@ describe('turning user volumes on', () => {
       },
     ))
 
+  it.each(['is working', 'has no process'])(
+    'brings back the files that a move has left behind, if the user %s',
+    (how) =>
+      scenario(
+        { ...before, placement: { ...plain.placement, ...(how === 'has no process' && { idleMs: 20_000 }) } },
+        async ({ cluster, hire, update, records }) => {
+          const users = await team(hire, 6)
+          for (const [at, user] of users.entries()) await user.add(`old${at}`)
+          const host = await users[0].host()
+          await cluster.time.sleep(500)
+          host.kill()
+          await cluster.time.sleep(8000)
+          expect(await users[0].call('read')).toBe('')
+          for (const user of users) await user.call('read')
+          await host.start()
+          await cluster.time.sleep(how === 'has no process' ? 60_000 : 10_000)
+          await update({ volume: ofUsers })
+          await cluster.waitFor('all volumes', () => records().filter(({ bytes }) => bytes > 0).length === users.length)
+          for (const [at, user] of users.entries()) expect(await user.call('read')).toBe(`old${at}`)
+        },
+      ),
+  )
+
+  it("prefers a user's present files to those that a move has left behind", () =>
+    scenario(before, async ({ cluster, hire, update }) => {
+      const ada = await hire('ada')
+      await ada.add('old')
+      const host = await ada.host()
+      await cluster.time.sleep(500)
+      host.kill()
+      await cluster.time.sleep(8000)
+      await ada.add('new')
+      await host.start()
+      await cluster.time.sleep(10_000)
+      await update({ volume: ofUsers })
+      expect(await ada.call('read')).toBe('new')
+    }))
+
   it('does not tell a user that files were kept which are on a dead node, or were deleted', () =>
     scenario(before, async ({ cluster, hire, update }) => {
       const ada = await hire('ada')

@@ -10,6 +10,7 @@ import type { ServerName } from '../../../../model/ids.ts'
 import type { ServerPolicy } from '../../../../model/server/server-policy.ts'
 import type { Files } from '../../../../std/os/files.ts'
 import { volumeDirectory } from '../local-volumes.ts'
+import type { findStrayFiles } from '../stray-files.ts'
 import type { Seed } from '../volume.ts'
 
 export type FileOwner = Pick<ServerPolicy, 'name' | 'trustDomain' | 'sandbox' | 'package' | 'volume'> & {
@@ -74,6 +75,18 @@ export async function withEarlierFiles(
     const hasFiles = writers.has(account) || (home !== null && parts.files.existsSync(home))
     return hasFiles && readEarlierNote(parts, server.name, account) === null
   })
+}
+
+/** As `withEarlierFiles` for one user, but a home that has only caches and logs does not count. */
+export async function hasSavedFiles(
+  parts: EarlierFileParts & { readonly findStrayFiles: typeof findStrayFiles },
+  owner: FileOwner,
+): Promise<boolean> {
+  if (readEarlierNote(parts, owner.name, owner.account) !== null) return false
+  if (owner.package && (await parts.packages.writersOf(owner)).has(owner.account)) return true
+  const directory = homeIn(parts, owner)
+  if (directory === null || !parts.files.existsSync(directory)) return false
+  return (await parts.findStrayFiles({ dataDir: parts.dataDir, directory, since: 0 })).length > 0
 }
 
 export function seedOf(parts: EarlierFileParts, owner: FileOwner): Seed {

@@ -5,13 +5,15 @@
  */
 import { readEarlierNote, writeEarlierNote } from './earlier-files.ts'
 import type { FileOwner } from './earlier-files.ts'
+import { findSourceNode } from './source-node.ts'
 import { userVolumeKey } from './state.ts'
 import type { UserVolumesOptions } from './user-volumes.ts'
 
 /** Returns whether to migrate now. If the user has a stored volume already, notes that the files were not taken. */
-export function prepareMigration(options: UserVolumesOptions, owner: FileOwner): boolean {
-  const { state, node, nodeOf, pool, clock } = options
+export async function prepareMigration(options: UserVolumesOptions, owner: FileOwner): Promise<boolean> {
+  const { state, node, pool, clock } = options
   const { name, account } = owner
+  const source = await findSourceNode(options, name, account)
   if (pool.ownedBy(name, account).length > 0) return false
   const record = state.tables.volumes.get(userVolumeKey(name, account))
   if (record?.sequence) {
@@ -19,7 +21,7 @@ export function prepareMigration(options: UserVolumesOptions, owner: FileOwner):
     return false
   }
   // An empty volume may be in use on another node, and its user has seen that it is empty.
-  return (record?.node ?? nodeOf(name, account) ?? node) === node
+  return (record?.node ?? source ?? node) === node
 }
 
 export function noteMigration(

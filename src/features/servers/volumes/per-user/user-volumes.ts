@@ -34,6 +34,7 @@ import { seedOf, withEarlierFiles } from './earlier-files.ts'
 import type { EarlierFileParts, FileOwner } from './earlier-files.ts'
 import { readUserVolumeKey, userVolumeKey, type userVolumesState } from './state.ts'
 import { noteMigration, prepareMigration } from './migration.ts'
+import { findSourceNode, type SourceNodeParts } from './source-node.ts'
 import { isStranded, refuseStranded } from './stranded-runs.ts'
 import { VolumeSizes } from './volume-sizes.ts'
 import { WorkingCopies, type WorkingCopy } from './working-copies.ts'
@@ -47,6 +48,7 @@ export type VolumeServer = Omit<FileOwner, 'account'> & {
 
 export type UserVolumesOptions = Omit<LocalVolumesOptions, 'placement' | 'restart'> &
   ClaimParts &
+  SourceNodeParts &
   EarlierFileParts & {
     readonly state: ModuleHandle<typeof userVolumesState>
     readonly pool: Pick<Pool, 'ownedBy'>
@@ -58,8 +60,6 @@ export type UserVolumesOptions = Omit<LocalVolumesOptions, 'placement' | 'restar
     readonly isGone: (owner: string) => boolean
     /** Whether the user can make requests with this credential now. */
     readonly isPresent: (owner: string, id: string) => boolean
-    /** The node of the user's last process. */
-    readonly nodeOf: (server: ServerName, owner: string) => string | undefined
   }
 
 export class UserVolumes {
@@ -209,13 +209,13 @@ export class UserVolumes {
   }
 
   /**
-   * Makes volumes of the files that users without a process have on this node, unless their last process ran on
-   * another.
+   * Makes volumes of the files that users without a process have on this node, unless another node has those
+   * that count (`source-node.ts`).
    */
   async storeEarlierFiles(server: VolumeServer, accounts?: readonly string[]): Promise<void> {
     const known = this.#options.principals()
     const store = async (account: string): Promise<void> => {
-      if (!known.has(account) || !prepareMigration(this.#options, { ...server, account })) return
+      if (!known.has(account) || !(await prepareMigration(this.#options, { ...server, account }))) return
       await (await this.attach(server, account, this.#stopped.signal)).detach()
     }
     const waiting = await withEarlierFiles(this.#options, server, accounts ?? known.keys())
@@ -237,7 +237,7 @@ export class UserVolumes {
   }
 
   async #claim(name: string, entry: WorkingCopy, cancelled: AbortSignal): Promise<number | null> {
-    const { state, principals, isGone, nodeOf, clock } = this.#options
+    const { state, principals, isGone, clock } = this.#options
     const { server, owner } = readUserVolumeKey(name)
     const yieldsMs = entry.yieldsUntil - clock.monotonic()
     if (yieldsMs > 0) return pause(yieldsMs, { clock }).then(() => null)
@@ -248,7 +248,8 @@ export class UserVolumes {
     }
     const isNew = !state.tables.volumes.has(name)
     const principal = isNew ? (entry.principal ?? principals().get(owner)) : undefined
-    return this.claims.claim({ name, principal, formerNode: nodeOf(server, owner), cancelled })
+    const findSource = (): Promise<string | undefined> => findSourceNode(this.#options, server, owner)
+    return this.claims.claim({ name, principal, findSource, cancelled })
   }
 
   #recordChanged(name: string): void {
