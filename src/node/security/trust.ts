@@ -156,7 +156,8 @@ function portsOf(parts: TrustParts, names: ServedNames): TrustPorts {
     barrier: (timeoutMs) => workflows.barrier(timeoutMs),
     state: cluster.module(trustState),
     volumeWriter: (server) => volumes.get(server)?.writer,
-    storesUserVolumes: (server) => userVolumes.tables.volumes.keys({ prefix: `${server}/`, limit: 1 }).length > 0,
+    volumeUsers: (server, limit) =>
+      userVolumes.tables.volumes.values({ prefix: `${server}/`, limit }).map(({ user }) => user?.principal),
     hasLogin: (server) =>
       grants.keys({ prefix: `${server}/`, limit: 1 }).length > 0 ||
       personal.state.tables.logins.keys().some((key) => key.endsWith(`/${server}`)),

@@ -521,6 +521,29 @@ describe("a volume is its user's own", () => {
       expect(await refusalOf('POST /servers', { name: 's', ...plain, volume: ofUsers })).toMatch(/its users' volumes/)
     }))
 
+  it("lets an operator change a server while it has only their own, but not take over a removed server's", () =>
+    scenario({}, async ({ cluster, hire }) => {
+      const olga = await hire('olga', { roles: ['operator'] })
+      const { key: otherKey } = await hire('otto', { roles: ['operator'] })
+      const refusalOf = async (...request) => (await cluster.send(olga.key, ...request)).body.error?.message
+      await olga.add('mine')
+      expect((await cluster.send(otherKey, 'PATCH /servers/s', { args: ['--dump'] })).status).toBe(403)
+      expect(await refusalOf('PATCH /servers/s', { env: { VERSION: '2' } })).toBeUndefined()
+      await cluster.serverWhen('s', ({ version, updating }) => version === 2 && !updating)
+      expect(await olga.call('read')).toContain('mine')
+
+      // The volume may hold secrets of the removed server.
+      await cluster.admin('DELETE /servers/s')
+      expect(await refusalOf('POST /servers', { name: 's', ...plain, volume: ofUsers })).toMatch(/its users' volumes/)
+      expect(await refusalOf('POST /servers', { name: 's', ...plain, volume: false })).toBeUndefined()
+      expect(await refusalOf('PATCH /servers/s', { volume: ofUsers })).toMatch(/its users' volumes/)
+
+      await cluster.admin('PATCH /servers/s', { volume: ofUsers })
+      await cluster.serverWhen('s', ({ version, updating }) => version === 2 && !updating)
+      await (await hire('zoe')).add('secret')
+      expect(await refusalOf('PATCH /servers/s', { args: ['--dump'] })).toMatch(/its users' volumes/)
+    }))
+
   it('refuses only the writes of the user who exceeds a limit, and says what to do', () =>
     scenario({ volume: { ...ofUsers, bytesMax: 2048, totalBytesMax: 3072 } }, async ({ cluster, hire }) => {
       const [ada, bob] = [await hire('ada'), await hire('bob')]

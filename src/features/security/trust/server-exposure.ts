@@ -4,7 +4,7 @@
  */
 import { workflowServerName } from '../../../model/server/builtin-server.ts'
 import { forwardedNames } from '../../../model/identity/caller-headers.ts'
-import { nameOf } from '../../../model/identity/caller.ts'
+import { nameOf, nameOfAuthor } from '../../../model/identity/caller.ts'
 import type { CredentialKind } from '../../../model/server/credential-references.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { systemContext } from '../../../model/identity/principal.ts'
@@ -34,8 +34,8 @@ export type ServerTrustPorts = {
   readonly hasLogin: (server: string) => boolean
   /** The latest claim of the volume that is stored under this name, if there is one. */
   readonly volumeWriter: (server: string) => number | undefined
-  /** Whether any user's volume is stored under this name. */
-  readonly storesUserVolumes: (server: string) => boolean
+  /** The principals of the first users' volumes that are stored under this name. */
+  readonly volumeUsers: (server: string, limit: number) => (string | undefined)[]
   readonly state: ModuleHandle<typeof trustState>
 }
 
@@ -173,8 +173,7 @@ export class ServerExposure {
       return personal.reaches(use) || (!isBound(entry) && personal.isOpenTo(use))
     }
     const upload = uploadOf(entry)
-    const { volume } = entry
-    const seesVolumes = isObject(volume) && volume['per'] === 'principal' && this.#ports.storesUserVolumes(server)
+    const seesVolumes = givesUserVolumes(entry) && this.#storesOthersFiles(server, reader)
     const forwarded = entry['forwardHeaders'] ?? []
     const headers = (isObject(forwarded) ? Object.entries(forwarded) : [forwarded]).flat() as string[]
     return [
@@ -186,6 +185,16 @@ export class ServerExposure {
       ...of('forwarded', headers.filter(isSecretName)),
       ...unknownSecrets(entry, writtenSecrets, reader),
     ]
+  }
+
+  /**
+   * The caller's own volume does not count, so that they can go on working on a server that they have tried. It does
+   * count until the server has had such volumes, because it is then a removed server's, and may hold that one's secrets.
+   */
+  #storesOthersFiles(server: string, { caller, history }: Reader): boolean {
+    const users = this.#ports.volumeUsers(server, 2)
+    const isOwn = users.length === 1 && Boolean(caller) && users[0] === nameOfAuthor(caller ?? nobody)
+    return users.length > 0 && !(isOwn && history.some(({ entry }) => givesUserVolumes(entry)))
   }
 
   /**
@@ -234,6 +243,8 @@ export class ServerExposure {
 
 /** Whether stored credentials are bound to all of the entry's code. */
 export const isBound = (entry: Entry): boolean => Object.keys(codeOf(entry)).every(isBoundKey)
+
+const givesUserVolumes = ({ volume }: Entry): boolean => isObject(volume) && volume['per'] === 'principal'
 
 /** No principal has an empty name, whereas null is the author of what was written without authentication. */
 const nobody = ''
