@@ -64,6 +64,12 @@ export class FolderChanges implements Disposable {
     }
   }
 
+  /** Whether `next` would not wait for a change. The event of a write can arrive a little after a reader has seen it. */
+  async hasChanged(signal: AbortSignal): Promise<boolean> {
+    if (!this.#hasChanged) await pause(quietMs, { signal })
+    return this.#hasChanged
+  }
+
   [Symbol.dispose](): void {
     for (const watcher of this.#watchers.values()) watcher.close()
   }

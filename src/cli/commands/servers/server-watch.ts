@@ -58,9 +58,10 @@ export async function watchUpload(
     await watch.deploy()
     say(terminal, `watching ${directory} for changes; press Ctrl-C to stop`)
     for (await changes.next(signal); !signal.aborted; await changes.next(signal))
-      await watch.deploy().catch((error: unknown) => {
+      await watch.deploy().catch(async (error: unknown) => {
         if (!(error instanceof OperatingError) || finalCodes.has(error.code) || signal.aborted) throw error
-        say(terminal, `error: ${error.message}; save a file to try again`)
+        // A save can disturb the packing of the one before it. The next attempt then follows at once.
+        if (!(await changes.hasChanged(signal))) say(terminal, `error: ${error.message}; save a file to try again`)
       })
   } catch (error) {
     if (!terminal.interrupted.aborted) throw error
