@@ -21,7 +21,8 @@ export class StrayWatch {
   readonly #parts: DataWarningParts
   readonly #node: NodeId
   readonly #clock: Clock
-  #servers: readonly ServerName[] = []
+  /** The servers with stray files, and the revision of each at the time of the search. */
+  #found = new Map<ServerName, number>()
   #isSearching = false
   #dueAtMs = 0
 
@@ -33,8 +34,11 @@ export class StrayWatch {
 
   /** A check of the node itself. It is asked every few seconds, and starts the next search when that is due. */
   finding(): Finding | null {
-    if (!this.#isSearching && this.#clock.monotonic() >= this.#dueAtMs) void this.#search()
-    const servers = this.#servers.filter((server) => this.#isWatched(server))
+    const servers = [...this.#found.keys()].filter((server) => this.#isWatched(server)).toSorted()
+    // An update may have followed the warning's advice.
+    const { entries } = this.#parts.registry
+    const isOutdated = servers.some((server) => entries.get(server)?.revision !== this.#found.get(server))
+    if (!this.#isSearching && (isOutdated || this.#clock.monotonic() >= this.#dueAtMs)) void this.#search()
     const [first] = servers
     if (first === undefined) return null
     const who = servers.length === 1 ? `Server ${first} has` : `Servers ${namesInWords(servers, namedMax)} have`
@@ -57,16 +61,18 @@ export class StrayWatch {
 
   async #search(): Promise<void> {
     const startedAtMs = this.#clock.monotonic()
-    const found: ServerName[] = []
+    const found = new Map<ServerName, number>()
     this.#isSearching = true
-    for (const { name } of [...this.#parts.registry.entries.values()].filter((each) => this.#isWatched(each.name))) {
+    for (const { name, revision } of [...this.#parts.registry.entries.values()].filter((each) =>
+      this.#isWatched(each.name),
+    )) {
       const warning = await dataWarning(this.#parts, name, this.#node, searchMsMax)
       if (warning !== null && ![unusedVolume, inHostFolder].some((prefix) => warning.startsWith(prefix)))
-        found.push(name)
+        found.set(name, revision)
     }
     const now = this.#clock.monotonic()
     this.#dueAtMs = now + Math.min(Math.max(100 * (now - startedAtMs), pauseMs.atLeast), pauseMs.atMost)
-    this.#servers = found.toSorted()
+    this.#found = found
     this.#isSearching = false
   }
 }
