@@ -7,6 +7,7 @@ import { existsSync } from 'node:fs'
 import path from 'node:path'
 import { loadWithCodeCache } from '../std/code-cache.ts'
 import { nodeVersionProblem } from '../std/node-version.ts'
+import { skipParserOptimization } from './parser-optimization.ts'
 import type { runProcess } from './process.ts'
 
 const problem = nodeVersionProblem()
@@ -30,7 +31,8 @@ const script = path.resolve(import.meta.dirname, isPlainBridge ? 'stdio.script' 
 if (existsSync(script)) {
   // A node and a client command use different code.
   const isSetup = command === 'create' || command === 'join'
-  const { exports, saveCache } = loadWithCodeCache(script, command === 'start' || isSetup ? 'node' : 'client')
+  const { exports, isCached, saveCache } = loadWithCodeCache(script, command === 'start' || isSetup ? 'node' : 'client')
+  if (isCached) skipParserOptimization()
   // The first run decides what a cache holds. `create` and `join` are not typical runs, so they save none.
   void (exports as { runProcess: typeof runProcess }).runProcess(isSetup ? undefined : saveCache)
 } else void import('./process.ts').then((source) => source.runProcess())

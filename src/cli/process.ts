@@ -1,23 +1,21 @@
 /** Runs the whole CLI in this process, which may become a node. Everything else is in program.ts. */
 import type { StartNode } from './commands/setup/start.ts'
-import { skipParserOptimization } from './parser-optimization.ts'
 import { ownVersion, withProcessTerminal } from './process-terminal.ts'
 import { runProgram } from './program.ts'
 import { programCheck } from './replaced-program.ts'
 
 /**
- * `storeCode` is called when a typical run's code has been compiled: once a node has caught up, before any V8 flag
+ * `onWarm` is called when a typical run's code has been compiled: once a node has caught up, before any V8 flag
  * changes, or after a command that talks to a node has succeeded. Help and `init` often come first, but compile little
  * of that code.
  */
-export async function runProcess(storeCode?: () => void): Promise<void> {
-  const onWarm = skipParserOptimization(storeCode)
+export async function runProcess(onWarm?: () => void): Promise<void> {
   const startNode: StartNode = async (config, options) => {
     makeTerminalNonBlocking()
     const checkProgram = programCheck(import.meta.dirname, process.env)
     const onCaughtUp = (): void => {
       options.onCaughtUp?.()
-      onWarm()
+      onWarm?.()
     }
     // Only `start` loads the node, so that other commands start faster.
     const node = await import('../node/node.ts')

@@ -5,17 +5,15 @@
 import { setFlagsFromString } from 'node:v8'
 import { reportFailure } from './printers/failure.ts'
 import { textOnly } from './printers/terminal.ts'
-import { skipParserOptimization } from './parser-optimization.ts'
 import { ownVersion, withProcessTerminal } from './process-terminal.ts'
 import { runBridge } from './stdio-bridge/run-bridge.ts'
 
-/** `storeCode` is called once a typical run's code has been compiled. */
-export async function runProcess(storeCode?: () => void): Promise<void> {
-  const onWarm = skipParserOptimization(storeCode)
+/** `onWarm` is called once a typical run's code has been compiled. */
+export async function runProcess(onWarm?: () => void): Promise<void> {
   const args = process.argv.slice(3)
   const valueOf = (flag: string): string | undefined => args.findLast((_, at) => at % 2 === 1 && args[at - 1] === flag)
   const onFirstAnswer = (): void => {
-    onWarm()
+    onWarm?.()
     // Almost nothing outlives a call, so a young generation that grows to 32 MiB would only take memory.
     setFlagsFromString('--semi-space-growth-factor=1')
   }

@@ -7,7 +7,6 @@ export function isFlagGiven(name: string): boolean {
   return given.replaceAll('_', '-').includes(`--${name}`)
 }
 
-export function setFlagUnlessGiven(name: string, value: number | boolean): void {
-  if (isFlagGiven(name)) return
-  setFlagsFromString(typeof value === 'number' ? `--${name}=${value}` : `--${value ? '' : 'no-'}${name}`)
+export function setFlagUnlessGiven(name: string, value: number | false): void {
+  if (!isFlagGiven(name)) setFlagsFromString(value === false ? `--no-${name}` : `--${name}=${value}`)
 }

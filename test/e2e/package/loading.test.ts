@@ -1,12 +1,14 @@
 // What a node and a client command load. These tests catch a feature or a library that is loaded without need. What that
 // costs users is measured by "npm run bench -- release --only start,memory".
 import { execFile } from 'node:child_process'
-import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { cpSync, globSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync } from 'node:fs'
 import { SourceMap } from 'node:module'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { promisify } from 'node:util'
-import { afterAll, beforeAll, expect, it } from 'vitest'
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
+import { forkServer } from '../../../scripts/lib/child-script.ts'
+import { freePorts } from '../../../scripts/lib/free-ports.ts'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli, repositoryRoot } from '../../../scripts/lib/node-process.ts'
 import { api } from '../../../scripts/lib/workflow-api.ts'
@@ -117,3 +119,32 @@ it('quotes its own path in the commands that it suggests', async () => {
   })
   expect(stdout).toContain(`node 'a copy/dist/cli/main.js' init`)
 })
+
+it('stores the compiled code of both threads once, also on a node that connects to a server as it starts', async () => {
+  const root = path.join(dir, 'uncached')
+  for (const name of ['package.json', 'dist'])
+    cpSync(path.join(repositoryRoot, name), path.join(root, name), {
+      recursive: true,
+      filter: (file) => !file.endsWith('.cache'),
+    })
+  symlinkSync(path.join(repositoryRoot, 'node_modules'), path.join(root, 'node_modules'))
+  const [port] = await freePorts(1)
+  const server = await forkServer('raw-server', 'http', String(port))
+  onTestFinished(() => void server.kill())
+  const servers = { remote: { url: `http://127.0.0.1:${port}/mcp` } }
+  const cluster = await startLocalCluster({ nodes: 1, servers, cli: path.join(root, 'dist/cli/main.js') })
+  onTestFinished(async () => {
+    await cluster.stop()
+  })
+  async function stored(): Promise<number[]> {
+    await api(cluster.node('n1'), 'PUT /v1/kv/a', 1)
+    await api(cluster.node('n1'), 'GET /v1/kv/a')
+    await cluster.node('n1').kill('SIGTERM')
+    return globSync(`${root}/dist/*/*.cache`).map((file) => statSync(file).mtimeMs)
+  }
+
+  const first = await stored()
+  expect(first).toHaveLength(2)
+  await cluster.node('n1').restart()
+  expect(await stored()).toEqual(first)
+}, 120_000)
