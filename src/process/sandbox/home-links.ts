@@ -14,6 +14,7 @@ import { mentionedPaths, type Mentioning } from '../../model/server/mentions.ts'
 import { homeLinksRecord as record, isWithin, type SandboxSettings } from '../../model/server/sandbox.ts'
 import { volumeVariable } from '../../model/server/volume.ts'
 import { shellWord } from '../../std/text/shell-word.ts'
+import { cacheName } from '../child/cache-link.ts'
 import { mountAround, type Mount } from './mount-plan.ts'
 import { realPath } from './real-path.ts'
 
@@ -72,7 +73,8 @@ function entriesOf(directory: string): string[] | null {
  * Shell commands. Several processes may share the home, so a link that stays is never removed. The server's own files
  * win. But when the entry first names a directory, one that the server has made in its place is moved aside, or allowing
  * the node's would change nothing. It returns when the entry no longer names that directory, as after a rollback.
- * A volume may bring the links of a node with another home, which are replaced.
+ * A volume may bring the links of a node with another home, which are replaced. So is its link to the node's copy
+ * of its cache (cache-link.ts).
  */
 export function homeLinksScript({ home, nodeHome, paths, isDefault }: HomeLinks): string {
   return `(
@@ -89,6 +91,7 @@ set -- ${paths.map(shellWord).join(' ')}
 done <${record}
 for name; do
   grep -qsxF -e "$name" ${record} && continue
+  [ "$name" = ${cacheName} ] && case "$(readlink "./$name")" in /*/sandboxes/*/"$name") rm -f "./$name" ;; esac
   ${isDefault} && [ -d "./$name" ] && [ ! -L "./$name" ] && ! rmdir "./$name" 2>/dev/null && mv -T "./$name" "./$name.own" &&
     printf 'quorate: ~/%s is now the directory that the entry names, and that of the server is at ~/%s.own\\n' "$name" "$name" >&2
 done

@@ -2,6 +2,7 @@ import { execFileSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, readlinkSync, rmSync, writeFileSync } from 'node:fs'
 import { homedir, tmpdir } from 'node:os'
 import { describe, expect, it, onTestFinished } from 'vitest'
+import { linkCache } from '../../../src/process/child/cache-link.ts'
 import { homeLinksOf, homeLinksScript } from '../../../src/process/sandbox/home-links.ts'
 
 it.runIf(process.platform === 'linux')("leads a volume's links to the home of each node that it moves to", () => {
@@ -54,6 +55,15 @@ describe.runIf(process.platform === 'linux')('a directory that a server has made
     writeFileSync(`${home}/.quorate-links`, '.tool\n')
     start('~/.tool')
     expect(readFileSync(`${home}/.tool/saved`, 'utf8')).toBe('of the server')
+  })
+
+  it("gives way to the node's at the first start if it is the link to a volume's cache", () => {
+    const { home, start } = homeWith(inVolume)
+    linkCache(home, `${home}/sandboxes/s`)
+    writeFileSync(`${home}/.cache/model`, 'downloaded')
+    start('~/.cache')
+    expect(readlinkSync(`${home}/.cache`)).toBe(`${homedir()}/.cache`)
+    expect(readdirSync(`${home}/sandboxes/s/.cache`)).toEqual(['model'])
   })
 
   it('stays in a home that the entry has chosen', () => {
