@@ -25,6 +25,9 @@ export type SandboxBounds = {
  */
 export const homeLinksRecord = '.quorate-links'
 
+/** Each sandbox has its own, in memory. */
+export const temporaryFolders = ['/tmp', '/dev/shm']
+
 /** A writable file is a mount point, which cannot be replaced, in a directory where nothing can be created. */
 export function singleFileWarning(file: string): string {
   return `sandbox.write names the single file ${file}, which the server can change only in place; if it saves by renaming or keeps a journal, name the file's directory instead`

@@ -61,7 +61,7 @@ it.runIf(hasSandbox)("reports a file in a sandbox's working directory below /tmp
   skip(!cwd.startsWith('/tmp/'), 'the nodes do not run below /tmp')
   expect(await warningsOf('script')).not.toContain('writes files')
   await write('script', `'notes.db'`)
-  expect(await warningsOf('script')).toContain(`${cwd}/notes.db`)
+  expect(await warningsOf('script')).toContain(`lost whenever it stops (${cwd}/notes.db)`)
 })
 
 it('stores what a server writes beside code that is larger than its volume', async () => {

@@ -4,7 +4,7 @@ import path from 'node:path'
 import { writingToolsOf } from '../../../mcp/routing/writing-tools.ts'
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import { ownDirectoryPrefix } from '../../../model/server/package.ts'
-import { isWithin } from '../../../model/server/sandbox.ts'
+import { isWithin, temporaryFolders } from '../../../model/server/sandbox.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import {
   hasUserVolumes,
@@ -153,6 +153,10 @@ export async function askForData(
   if (seen.areInWriteFolders === true && policy.placement.where['node'] !== undefined) return null
   if (seen.areInWriteFolders === true)
     return `${inHostFolder}, whose files stay on ${node} when it moves (${seen.files.join(', ')}); unless its nodes share that folder, keep the server there: quorate server update ${server} --where node=${node}`
+  if (seen.areTemporary === true) {
+    const tell = `tell it to keep its data in ${volumeReference}, in an argument, a variable or its cwd`
+    return `it writes files in its sandbox's temporary directory, which are lost whenever it stops (${seen.files.join(', ')}); ${policy.volume ? tell : `${addVolume}, and ${tell}`}`
+  }
   if (seen.files.length > 0) {
     const where = `it writes files outside ${policy.volume ? 'its' : 'a'} volume, which stay on ${node} when it moves (${seen.files.join(', ')})`
     return `${where}; ${policy.volume ? remedy : policy.sandbox ? addVolume : `${addVolume}, and unless they are in its home, tell it to keep them in ${volumeReference}`}`
@@ -203,6 +207,12 @@ export function serveStrayFiles(parts: LocalFileParts): void {
     const isInWriteFolder = (file: string): boolean =>
       (sandbox ? sandbox.write : []).some((each) => isWithin(file, path.resolve(each)))
     if (files.length > 0 && files.every(isInWriteFolder)) return { files, defaults: null, areInWriteFolders: true }
+    const isTemporary = (file: string): boolean =>
+      temporaryFolders.some((each) => isWithin(file, each)) &&
+      !isInWriteFolder(file) &&
+      !isWithin(file, path.resolve(dataDir))
+    if (sandbox && files.some(isTemporary))
+      return { files: files.filter(isTemporary), defaults: null, areTemporary: true }
     const { [volumeVariable]: volume = volumeReference, ...env } = link.env
     const refers = [...link.args, ...Object.values(env), link.cwd ?? ''].some(
       (text) => text.includes(volume) || text.includes(volumeReference),
@@ -218,7 +228,7 @@ export function serveStrayFiles(parts: LocalFileParts): void {
 /** `defaults`: where a server that is not told of its volume would write unseen. */
 const readFiles: RpcMethod<
   { server: ServerName; isVolumeUsed: boolean },
-  { files: readonly string[]; defaults: string | null; areInWriteFolders?: boolean }
+  { files: readonly string[]; defaults: string | null; areInWriteFolders?: boolean; areTemporary?: boolean }
 > = { name: 'volumes.stray-files' }
 const answerMs = 2000
 const nodesAskedMax = 5

@@ -16,7 +16,7 @@ import type { Dirent } from 'node:fs'
 import { lstat, opendir, readdir, readlink, realpath, statfs } from 'node:fs/promises'
 import { uptime } from 'node:os'
 import path from 'node:path'
-import { homeLinksRecord, isWithin, type SandboxSettings } from '../../../model/server/sandbox.ts'
+import { homeLinksRecord, isWithin, temporaryFolders, type SandboxSettings } from '../../../model/server/sandbox.ts'
 import { processTree, readProc } from '../../../std/os/process-tree.ts'
 import { mentionedNames } from './mentioned-names.ts'
 
@@ -178,7 +178,7 @@ class Search {
     for (const pid of processTree(sandbox).slice(0, processesMax)) {
       const root = `/proc/${pid}/root`
       const cwd = await readlink(`/proc/${pid}/cwd`).catch(() => '')
-      const top = ['/tmp', '/dev/shm'].find((each) => isWithin(cwd, each))
+      const top = temporaryFolders.find((each) => isWithin(cwd, each))
       const device = top === undefined ? undefined : await deviceOf(root + top)
       // The first processes are outside the sandbox. Other devices below the directory are the node's own files.
       if (top === undefined || device === undefined || device === (await deviceOf(top)) || searched.has(cwd)) continue

@@ -31,6 +31,15 @@ it('advises no volume for files in a folder of sandbox.write', async () => {
   expect(await warningFor(bound, { files: ['/srv/out/a'], defaults: null, areInWriteFolders: true })).toBeNull()
 })
 
+it("says that files in a sandbox's temporary directory are lost at a restart, and how to keep them", async () => {
+  const answer = { files: ['/tmp/app/notes'], defaults: null, areTemporary: true }
+  const tell = 'tell it to keep its data in ${QUORATE_VOLUME}'
+  const warning = await warningFor({ sandbox: true, isolation: 'shared' }, answer)
+  expect(warning).toContain('lost whenever it stops (/tmp/app/notes)')
+  expect(warning).toContain(`"quorate server update s --volume", and ${tell}`)
+  expect(await warningFor({ sandbox: true, volume: { home: true } }, answer)).toContain(`notes); ${tell}`)
+})
+
 it("calls no user's files left behind while the update that puts them in volumes runs", async () => {
   const before = { package: true, isolation: 'principal' }
   const after = { ...before, volume: { home: true, per: 'principal' } }
