@@ -80,7 +80,7 @@ function memoryDirectory(system, { later }, root) {
       copyFrom(home) {
         if (system.find(home)?.kind !== 'directory') return false
         for (const [name, inode] of system.walk(home)) create(`${root}/${name}`, foundOf(name, inode), inode.content)
-        return true
+        return system.names(home).length > 0
       },
       sync(isExcluded) {
         if (!exists()) return

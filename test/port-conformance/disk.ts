@@ -147,6 +147,8 @@ export function diskConformance(name: string, makePlace: () => DiskPlace): void 
       const directory = (await disk.volumes()).directoryAt(at('volumes/s'))
       await directory.replace([], () => [])
       expect(await directory.copyFrom(at('home'), () => false)).toBe(false)
+      await mkdir('home')
+      expect(await directory.copyFrom(at('home'), () => false)).toBe(false)
       await mkdir('home/notes')
       await write('home/notes/one', '1')
       expect([await directory.copyFrom(at('home'), () => false), await textOf('volumes/s/notes/one')]).toEqual([

@@ -49,8 +49,8 @@ export function wireUserVolumes(parts: UserVolumeParts, packages: UserPackages):
 async function start(parts: UserVolumeParts, packages: UserPackages): Promise<UserVolumes> {
   const { UserVolumes } = await import('../../features/servers/volumes/per-user/user-volumes.ts')
   const { findLeftFiles, readLeftFiles } = await import('../../features/servers/volumes/per-user/left-files.ts')
-  const { hasSavedFiles } = await import('../../features/servers/volumes/per-user/earlier-files.ts')
-  const { hasEarlierFiles } = await import('../../features/servers/volumes/per-user/source-node.ts')
+  const { lastSavedAt } = await import('../../features/servers/volumes/per-user/earlier-files.ts')
+  const { readSavedAt } = await import('../../features/servers/volumes/per-user/source-node.ts')
   const { node, config, blobs, cluster, peers, programs, disk, stops, clock, random, log } = parts
   const { registry, upstreams, bindings } = parts.servers
   const definitionOf = (server: ServerName): VolumeServer | undefined => {
@@ -109,12 +109,12 @@ async function start(parts: UserVolumeParts, packages: UserPackages): Promise<Us
     }
   }, parts)
   const places = { ...disk, dataDir: config.node.dataDir, homeOf: programs.homeOf.bind(programs) }
-  peers.rpc.handle(hasEarlierFiles, async ({ server: name, owner: account }) => {
+  peers.rpc.handle(readSavedAt, async ({ server: name, owner: account }) => {
     const server = definitionOf(name)
     if (server === undefined) throw new OperatingError('not-found', 'this node does not have that version yet')
     // Only a process with a volume is exclusive.
     const mayWrite = parts.servers.connections.pool.ownedBy(name, account).some(({ quota }) => !quota.isExclusive)
-    return mayWrite || hasSavedFiles({ ...places, packages }, { ...server, account })
+    return mayWrite ? clock.now() : lastSavedAt({ ...places, packages }, { ...server, account })
   })
   peers.rpc.handle(readLeftFiles, async ({ server: name }) => {
     const server = definitionOf(name)

@@ -19,6 +19,8 @@ const scripts = {
     await process.sleep(200)
     const home = `${machine.parts.programs.homeOf(options.server)}/notes`
     const { system } = machine.disk
+    // A sandbox has a home even if the server writes nothing.
+    if (!process.files && options.server.sandbox) system.mkdir(machine.parts.programs.homeOf(options.server))
     const files = process.files ?? {
       read: () => system.find(home)?.content.toString(),
       write: (_, text) => system.put(home, text),
@@ -309,6 +311,77 @@ describe('turning user volumes on', () => {
       await update({ volume: ofUsers })
       expect(await ada.call('read')).toBe('new')
     }))
+
+  describe('after moves', () => {
+    /** Ada writes each note on another node. Null stands for a node on which she only reads. */
+    async function wander({ cluster, hire }, notes: (string | null)[]) {
+      const ada = await hire('ada')
+      const hosts = []
+      for (const note of notes) {
+        const drained = hosts.at(-1)
+        if (drained) await cluster.admin(`POST /nodes/${drained.id}/drain`, {})
+        await cluster.time.sleep(10_000)
+        await (note === null ? ada.call('read') : ada.add(note))
+        hosts.push(await ada.host())
+      }
+      for (const { id } of hosts.slice(0, -1)) await cluster.admin(`DELETE /nodes/${id}/drain`)
+      await cluster.time.sleep(60_000)
+      expect(new Set(hosts).size).toBe(notes.length)
+      return { ada, hosts }
+    }
+    const resting = { ...before, placement: { ...plain.placement, idleMs: 20_000 } }
+
+    it.for([before, resting])('takes the newest files if the last node has none (%#)', (entry) =>
+      scenario(entry, async (world) => {
+        const { ada } = await wander(world, ['old', 'new', null])
+        await world.update({ volume: ofUsers })
+        await world.cluster.time.sleep(5000)
+        expect(await ada.call('read')).toBe('new')
+      }),
+    )
+
+    it("waits for a node that is down until the user's first call", () =>
+      scenario(resting, async (world) => {
+        const { ada, hosts } = await wander(world, ['old', null])
+        hosts[0].kill()
+        await world.cluster.time.sleep(30_000)
+        await world.update({ volume: ofUsers })
+        await world.cluster.time.sleep(10_000)
+        await hosts[0].start()
+        await world.cluster.time.sleep(10_000)
+        expect(await ada.call('read')).toBe('old')
+      }))
+
+    it('does not call an empty home kept files', () =>
+      scenario(before, async (world) => {
+        const { ada, hosts } = await wander(world, ['old', null])
+        hosts[0].kill()
+        await world.cluster.time.sleep(30_000)
+        await world.update({ volume: ofUsers })
+        const { result } = await ada.send('add', { note: 'new' })
+        expect(result.content.map(({ text }) => text)).toEqual(['new', expect.stringContaining('started empty')])
+      }))
+
+    it('does not bring older files into a volume that was deleted', () =>
+      scenario(resting, async (world) => {
+        const { ada } = await wander(world, ['old', 'new'])
+        await world.update({ volume: ofUsers })
+        expect(await ada.call('read')).toBe('new')
+        await world.cluster.admin('DELETE /servers/s/volume?user=ada')
+        await world.cluster.time.sleep(3000)
+        expect(await ada.call('read')).toBe('')
+      }))
+
+    it("answers a new user's first call while a node is cut off", () =>
+      scenario({}, async ({ cluster, hire }) => {
+        const users = await team(hire, 4)
+        const { leader } = await cluster.admin('GET /raft')
+        const [machine, cutOff] = cluster.machines.toSorted((a, b) => (b.id === leader) - (a.id === leader))
+        isolate(cluster, cutOff.id)
+        await cluster.time.sleep(8000)
+        for (const user of users) expect(await user.call('add', { note: 'a' }, { machine })).toBe('a')
+      }))
+  })
 
   it('does not tell a user that files were kept which are on a dead node, or were deleted', () =>
     scenario(before, async ({ cluster, hire, update }) => {

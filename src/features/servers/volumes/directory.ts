@@ -206,16 +206,20 @@ export class VolumeDirectory {
     }
   }
 
-  /** Adds the files of a sandbox's home, except those of package launchers. Returns false if there is no such home. */
+  /** Adds the files of a sandbox's home, except those of package launchers. Returns whether there were any. */
   async copyFrom(home: string, isExcluded: Exclusion): Promise<boolean> {
     if (!fs.lstatSync(home, { throwIfNoEntry: false })?.isDirectory()) return false
+    let hasFiles = false
     const filter = (file: string): boolean => {
       const stats = fs.lstatSync(file, { throwIfNoEntry: false })
       const name = path.relative(home, file)
-      return name === '' || (stats !== undefined && isStorable(stats) && !isLauncherFile(name) && !isExcluded(name))
+      if (name === '') return true
+      const isCopied = stats !== undefined && isStorable(stats) && !isLauncherFile(name) && !isExcluded(name)
+      hasFiles ||= isCopied
+      return isCopied
     }
     await cp(home, this.#root, { recursive: true, verbatimSymlinks: true, preserveTimestamps: true, filter })
-    return true
+    return hasFiles
   }
 
   /** Writes everything to the disk. No server may be running. */

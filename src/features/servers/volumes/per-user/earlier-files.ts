@@ -24,6 +24,8 @@ export type EarlierFileParts = {
   readonly packages: {
     /** The users who have written beside the code of the server's package on this node. */
     writersOf(server: Omit<FileOwner, 'account'>): Promise<ReadonlySet<string>>
+    /** The wall time of the user's last write there, or null. */
+    lastWriteOf(owner: FileOwner): Promise<number | null>
     /** Copies what the user has written there into the volume's directory. Returns whether there was anything. */
     bringFiles(owner: FileOwner, directory: string): Promise<boolean>
   }
@@ -77,17 +79,26 @@ export async function withEarlierFiles(
   })
 }
 
-/** As `withEarlierFiles` for one user, but a home that has only caches and logs does not count. */
-export async function hasSavedFiles(
+/** The wall time at which the user last saved such a file, or null. Caches and logs in a home do not count. */
+export async function lastSavedAt(
   parts: EarlierFileParts & { readonly findStrayFiles: typeof findStrayFiles },
   owner: FileOwner,
-): Promise<boolean> {
-  if (readEarlierNote(parts, owner.name, owner.account) !== null) return false
-  if (owner.package && (await parts.packages.writersOf(owner)).has(owner.account)) return true
+): Promise<number | null> {
+  const { files, dataDir, packages } = parts
+  if (readEarlierNote(parts, owner.name, owner.account) !== null) return null
+  let savedAt = owner.package ? await packages.lastWriteOf(owner) : null
   const directory = homeIn(parts, owner)
-  if (directory === null || !parts.files.existsSync(directory)) return false
-  return (await parts.findStrayFiles({ dataDir: parts.dataDir, directory, since: 0 })).length > 0
+  if (directory === null || !files.existsSync(directory)) return savedAt
+  // A search names only a few files, so each further one looks for newer files.
+  for (let searches = 0; searches < searchesMax; searches += 1) {
+    const found = await parts.findStrayFiles({ dataDir, directory, since: savedAt ?? 0 })
+    if (found.length === 0) break
+    savedAt = Math.max(...(await Promise.all(found.map(async (file) => (await files.stat(file)).mtimeMs))))
+  }
+  return savedAt
 }
+
+const searchesMax = 16
 
 export function seedOf(parts: EarlierFileParts, owner: FileOwner): Seed {
   return async (directory) => {

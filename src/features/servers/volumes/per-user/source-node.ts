@@ -14,27 +14,40 @@ export type SourceNodeParts = {
   readonly nodeOf: (server: ServerName, owner: string) => string | undefined
 }
 
-/** Whether the user has files here that a new volume would start with, or a process that may still write some. */
-export const hasEarlierFiles: RpcMethod<{ server: ServerName; owner: string }, boolean> = {
-  name: 'user-volumes.has-earlier-files',
+/**
+ * The wall time at which the user last saved a file here that a new volume would start with, or null if there is none.
+ * A process that may still save some counts as saving now.
+ */
+export const readSavedAt: RpcMethod<{ server: ServerName; owner: string }, number | null> = {
+  name: 'user-volumes.saved-at',
 }
 
-/** The node of the user's last process, unless it has none of their files and exactly one other node has some. */
-export async function findSourceNode(
+export type Source = {
+  readonly node: string | undefined
+  /** No files were found, but a node that may have some has not answered. */
+  readonly isUncertain: boolean
+}
+
+/** The node of the user's last process, unless it has none of their files. Then it is the node with the newest. */
+export async function findSource(
   { node: self, rpc, members, reachable, nodeOf }: SourceNodeParts,
   server: ServerName,
   owner: string,
-): Promise<string | undefined> {
-  const hasFiles = async (node: NodeId): Promise<boolean | 'unknown'> =>
+): Promise<Source> {
+  const savedAtOn = async (node: NodeId): Promise<number | null | 'unknown'> =>
     node === self || reachable(node)
-      ? rpc.request(node, hasEarlierFiles, { server, owner }, { timeoutMs }).catch(() => 'unknown' as const)
+      ? rpc.request(node, readSavedAt, { server, owner }, { timeoutMs }).catch(() => 'unknown' as const)
       : 'unknown'
   const last = nodeOf(server, owner)
-  if (last === undefined || (await hasFiles(last as NodeId)) !== false) return last
-  const others = members().filter((node) => node !== last)
-  const answers = await Promise.all(others.map(hasFiles))
-  const withFiles = others.filter((_, at) => answers[at] === true)
-  return withFiles.length === 1 ? withFiles[0] : last
+  if (last !== undefined && (await savedAtOn(last as NodeId)) !== null) return { node: last, isUncertain: false }
+  // Sorted, so that all nodes break a tie in the same way.
+  const others = members()
+    .filter((node) => node !== last)
+    .toSorted()
+  const answers = await Promise.all(others.map(savedAtOn))
+  const times = answers.filter((answer) => typeof answer === 'number')
+  if (times.length === 0) return { node: last, isUncertain: answers.includes('unknown') }
+  return { node: others[answers.indexOf(Math.max(...times))], isUncertain: false }
 }
 
 const timeoutMs = 3000

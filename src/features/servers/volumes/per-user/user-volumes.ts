@@ -34,7 +34,7 @@ import { seedOf, withEarlierFiles } from './earlier-files.ts'
 import type { EarlierFileParts, FileOwner } from './earlier-files.ts'
 import { readUserVolumeKey, userVolumeKey, type userVolumesState } from './state.ts'
 import { noteMigration, prepareMigration } from './migration.ts'
-import { findSourceNode, type SourceNodeParts } from './source-node.ts'
+import { findSource, type SourceNodeParts } from './source-node.ts'
 import { isStranded, refuseStranded } from './stranded-runs.ts'
 import { VolumeSizes } from './volume-sizes.ts'
 import { WorkingCopies, type WorkingCopy } from './working-copies.ts'
@@ -215,7 +215,8 @@ export class UserVolumes {
   async storeEarlierFiles(server: VolumeServer, accounts?: readonly string[]): Promise<void> {
     const known = this.#options.principals()
     const store = async (account: string): Promise<void> => {
-      if (!known.has(account) || !(await prepareMigration(this.#options, { ...server, account }))) return
+      const isUserWaiting = accounts !== undefined
+      if (!known.has(account) || !(await prepareMigration(this.#options, { ...server, account }, isUserWaiting))) return
       await (await this.attach(server, account, this.#stopped.signal)).detach()
     }
     const waiting = await withEarlierFiles(this.#options, server, accounts ?? known.keys())
@@ -237,7 +238,7 @@ export class UserVolumes {
   }
 
   async #claim(name: string, entry: WorkingCopy, cancelled: AbortSignal): Promise<number | null> {
-    const { state, principals, isGone, clock } = this.#options
+    const { state, principals, isGone, nodeOf, clock } = this.#options
     const { server, owner } = readUserVolumeKey(name)
     const yieldsMs = entry.yieldsUntil - clock.monotonic()
     if (yieldsMs > 0) return pause(yieldsMs, { clock }).then(() => null)
@@ -248,8 +249,10 @@ export class UserVolumes {
     }
     const isNew = !state.tables.volumes.has(name)
     const principal = isNew ? (entry.principal ?? principals().get(owner)) : undefined
-    const findSource = (): Promise<string | undefined> => findSourceNode(this.#options, server, owner)
-    return this.claims.claim({ name, principal, findSource, cancelled })
+    // A user without a last process is nearly always new, and should not wait for every node's answer.
+    const findNode = async (): Promise<string | undefined> =>
+      nodeOf(server, owner) && (await findSource(this.#options, server, owner)).node
+    return this.claims.claim({ name, principal, findSource: findNode, cancelled })
   }
 
   #recordChanged(name: string): void {
