@@ -134,6 +134,8 @@ export const levelOf = {
   uploadedFolders: 13,
   /** An update may skip the waits of its rollout. */
   quickRollouts: 13,
+  /** The removal of a server records the operator who may give their own volume to a new one. */
+  userVolumeHeirs: 13,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -11,7 +11,7 @@ import type { Trust, TrustPorts, TrustSubject } from '../../features/security/tr
 import { coalescingMs } from '../../features/servers/registry/coalescing.ts'
 import type { ChangeAuthority } from '../../features/servers/registry/credentials-port.ts'
 import { volumesState } from '../../features/servers/volumes/state.ts'
-import { userVolumesState } from '../../features/servers/volumes/per-user/state.ts'
+import { readUserVolumeKey, userVolumesState } from '../../features/servers/volumes/per-user/state.ts'
 import { namesUsedBy } from '../../features/workflows/definition/uses.ts'
 import { workflowState } from '../../features/workflows/state/module.ts'
 import type { Outcome } from '../../mcp/calls/call.ts'
@@ -34,6 +34,7 @@ type TrustParts = Parts<
   | 'catalog'
   | 'cluster'
   | 'consensus'
+  | 'dataOwners'
   | 'isLeader'
   | 'operations'
   | 'policies'
@@ -156,8 +157,11 @@ function portsOf(parts: TrustParts, names: ServedNames): TrustPorts {
     barrier: (timeoutMs) => workflows.barrier(timeoutMs),
     state: cluster.module(trustState),
     volumeWriter: (server) => volumes.get(server)?.writer,
-    volumeUsers: (server, limit) =>
-      userVolumes.tables.volumes.values({ prefix: `${server}/`, limit }).map(({ user }) => user?.principal),
+    userVolumes: (server, limit) =>
+      userVolumes.tables.volumes.entries({ prefix: `${server}/`, limit }).map(([key, { user, writer }]) => {
+        const isPresent = user !== undefined && parts.dataOwners.isPresent(readUserVolumeKey(key).owner, user.principal)
+        return { user: isPresent ? user.principal : undefined, writer }
+      }),
     hasLogin: (server) =>
       grants.keys({ prefix: `${server}/`, limit: 1 }).length > 0 ||
       personal.state.tables.logins.keys().some((key) => key.endsWith(`/${server}`)),

@@ -606,6 +606,7 @@ describe("a volume is its user's own", () => {
       expect(await olga.call('read')).toContain('mine')
 
       // The volume may hold secrets of the removed server.
+      await cluster.admin('PATCH /servers/s', { env: { API_TOKEN: 'a-long-secret' } })
       await cluster.admin('DELETE /servers/s')
       expect(await refusalOf('POST /servers', { name: 's', ...plain, volume: ofUsers })).toMatch(/its users' volumes/)
       expect(await refusalOf('POST /servers', { name: 's', ...plain, volume: false })).toBeUndefined()
@@ -615,6 +616,49 @@ describe("a volume is its user's own", () => {
       await cluster.serverWhen('s', ({ version, updating }) => version === 2 && !updating)
       await (await hire('zoe')).add('secret')
       expect(await refusalOf('PATCH /servers/s', { args: ['--dump'] })).toMatch(/its users' volumes/)
+    }))
+
+  it.for([
+    ['removes it', {}, 'olga', true],
+    ['an admin removes it', {}, 'admin', true],
+    ["it has seen an admin's secret", { env: { API_TOKEN: 'a-long-secret' } }, 'admin', false],
+  ])('lets an operator add a server again that has only their volume, or not: %s', ([, patch, remover, isAllowed]) =>
+    scenario({}, async ({ cluster, hire }) => {
+      const olga = await hire('olga', { roles: ['operator'] })
+      const otto = await hire('otto', { roles: ['operator'] })
+      const add = async ({ key }, volume = ofUsers) => {
+        const { status } = await cluster.send(key, 'POST /servers', { name: 't', ...plain, volume })
+        if (status < 300) await cluster.serverWhen('t', ({ isServing }) => isServing)
+        return status < 300 || status
+      }
+      const write = async ({ key }, note) =>
+        (await cluster.must(key, 'POST /tools/t__add/call', { arguments: { note } })).result.content[0].text
+      const remove = (key = olga.key) => cluster.must(key, 'DELETE /servers/t')
+      await add(olga)
+      await cluster.admin('PATCH /servers/t', patch)
+      await cluster.serverWhen('t', ({ updating }) => !updating)
+      await write(olga, 'mine')
+      await remove(remover === 'admin' ? adminKey : olga.key)
+      await cluster.time.sleep(5000)
+      expect(await add(otto)).toBe(403)
+      // A server without volumes neither gains nor loses the right to them.
+      await add(olga, false)
+      await remove()
+      expect(await add(olga)).toBe(isAllowed || 403)
+      if (!isAllowed) return
+      expect(await write(olga, 'again')).toBe('mine again')
+      await write(otto, 'his')
+      await remove(adminKey)
+      expect(await add(olga)).toBe(403)
+    }),
+  )
+
+  it("does not take the volume of a revoked key for that of an operator's new key of the same name", () =>
+    scenario({}, async ({ cluster, hire }) => {
+      await (await hire('olga')).add('secret')
+      await cluster.admin('DELETE /keys/olga')
+      const { key } = await hire('olga', { roles: ['operator'] })
+      expect((await cluster.send(key, 'PATCH /servers/s', { args: ['--dump'] })).status).toBe(403)
     }))
 
   it('refuses only the writes of the user who exceeds a limit, and says what to do', () =>

@@ -21,7 +21,7 @@ import { isBoundKey, type NamedCredentials } from '../credentials/named/named-cr
 import type { PersonalCredentials } from '../credentials/personal/personal-credentials.ts'
 import { authorsOf, codeOf, protectingSecret, type Entry, type Secret } from './core/server-rule.ts'
 import type { GuardReach } from './guard-reach.ts'
-import type { trustState } from './state.ts'
+import { userVolumeHeirKey, type trustState } from './state.ts'
 import { isUploadOf, uploadOf } from './uploads.ts'
 
 export type ServerTrustPorts = {
@@ -34,8 +34,8 @@ export type ServerTrustPorts = {
   readonly hasLogin: (server: string) => boolean
   /** The latest claim of the volume that is stored under this name, if there is one. */
   readonly volumeWriter: (server: string) => number | undefined
-  /** The principals of the first users' volumes that are stored under this name. */
-  readonly volumeUsers: (server: string, limit: number) => (string | undefined)[]
+  /** The first users' volumes that are stored under this name. `user` is absent if its credential has ended. */
+  readonly userVolumes: (server: string, limit: number) => { user: string | undefined; writer: number }[]
   readonly state: ModuleHandle<typeof trustState>
 }
 
@@ -188,13 +188,17 @@ export class ServerExposure {
   }
 
   /**
-   * The caller's own volume does not count, so that they can go on working on a server that they have tried. It does
-   * count until the server has had such volumes, because it is then a removed server's, and may hold that one's secrets.
+   * The caller's own volume does not count, so that they can go on working on a server that they have tried. Until
+   * the server has had such volumes, it is a removed server's, and may hold that one's secrets. It then counts unless the
+   * removal has recorded the caller as its heir.
    */
   #storesOthersFiles(server: string, { caller, history }: Reader): boolean {
-    const users = this.#ports.volumeUsers(server, 2)
-    const isOwn = users.length === 1 && Boolean(caller) && users[0] === nameOfAuthor(caller ?? nobody)
-    return users.length > 0 && !(isOwn && history.some(({ entry }) => givesUserVolumes(entry)))
+    const [volume, another] = this.#ports.userVolumes(server, 2)
+    if (volume === undefined) return false
+    if (another !== undefined || !caller || volume.user !== nameOfAuthor(caller)) return true
+    const heir = this.#ports.state.tables.volumeHeirs.get(userVolumeHeirKey(server))
+    const isHeir = heir?.writer === volume.writer && heir.only === caller
+    return !isHeir && !history.some(({ entry }) => givesUserVolumes(entry))
   }
 
   /**

@@ -28,7 +28,7 @@ import type { Entry, Exposure, Secret } from './core/server-rule.ts'
 import { grantCredentials } from './credential-grants.ts'
 import { isBound, type Definition, type PastDefinition } from './server-exposure.ts'
 import type { ServerExposure, ServerTrustPorts } from './server-exposure.ts'
-import { reservedNamesMax } from './state.ts'
+import { reservedNamesMax, userVolumeHeirKey } from './state.ts'
 import { sameValue } from '../../../std/same-value.ts'
 
 export class ServerTrust implements ChangeAuthority {
@@ -183,6 +183,7 @@ export class ServerTrust implements ChangeAuthority {
   async beforeRemoval(name: string, request: RequestContext): Promise<void> {
     await this.#bequeathName(name, request)
     await this.#bequeathVolume(name, request)
+    await this.#bequeathUserVolume(name, request)
     const { access, registry, state } = this.#ports
     if (registry.entries.get(name)?.source !== 'api') return
     if (state.tables.disabledByOperator.has(name))
@@ -257,10 +258,35 @@ export class ServerTrust implements ChangeAuthority {
     )
       return
     const only = [null, callerKeys.author(request)].find((caller) => this.#exposure.hasNoSecretsFrom(name, caller))
-    const outdated = firstBatch(state.tables.volumeHeirs.keys().filter((each) => volumeWriter(each) === undefined))
+    const outdated = this.#outdatedHeirs()
     await ignoreRefusal(
       state.propose('setVolumeHeir', { name, heir: only === undefined ? null : { writer, only }, outdated }),
     )
+  }
+
+  /** As `#bequeathVolume`, for an operator who could change the server's code because only they have a volume. */
+  async #bequeathUserVolume(name: string, request: RequestContext): Promise<void> {
+    const { registry, state, userVolumes } = this.#ports
+    const [volume] = userVolumes(name, 1)
+    if (volume === undefined || state.featureLevel < levelOf.userVolumeHeirs) return
+    const history = registry.entries.get(name)?.source === 'api' ? this.#exposure.historyOf(name) : []
+    if (!history.some(({ policy }) => hasUserVolumes(policy))) return
+    const candidates = new Set([callerKeys.author(request), ...history.map(({ by }) => by)])
+    const only = [...candidates].find((each) => each !== null && this.#exposure.hasNoSecretsFrom(name, each))
+    const key = userVolumeHeirKey(name)
+    if (only === undefined && !state.tables.volumeHeirs.has(key)) return
+    const heir = only === undefined ? null : { writer: volume.writer, only }
+    await ignoreRefusal(state.propose('setVolumeHeir', { name: key, heir, outdated: this.#outdatedHeirs() }))
+  }
+
+  /** The records of volumes that have been deleted. */
+  #outdatedHeirs(): readonly string[] {
+    const { state, volumeWriter, userVolumes } = this.#ports
+    const isDeleted = (key: string): boolean => {
+      const [server = key] = key.split('/')
+      return key === server ? volumeWriter(server) === undefined : userVolumes(server, 1).length === 0
+    }
+    return firstBatch(state.tables.volumeHeirs.keys().filter(isDeleted))
   }
 
   #forbiddingSecret(change: CodeChange, history: readonly PastDefinition[], caller: string | null): Secret | undefined {

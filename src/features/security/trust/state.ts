@@ -25,6 +25,9 @@ type Bequest = {
 /** `heirs` may add a server of that name, besides admins. Null frees the name. */
 type Reservation = { readonly name: string; readonly heirs: readonly string[] | null }
 
+/** For the volume of a server's only user. A server's name has no slash. */
+export const userVolumeHeirKey = (server: string): string => `${server}/`
+
 export const reservedNamesMax = 10_000
 
 const servedNamesMax = { ofServer: 20_000, inAll: 200_000 }
@@ -38,6 +41,7 @@ export const trustState = defineModule({
   name: 'trust',
   level: 4,
   tables: {
+    /** By the server's name, or by `userVolumeHeirKey`. */
     volumeHeirs: table<VolumeHeir>(),
     /** The heirs of each name. */
     reservedNames: table<readonly string[]>(),
