@@ -15,7 +15,8 @@ function addPublished(name: string, command: string, ...args: string[]): Wait {
       await bed.settle()
       const cache = bed.folder()
       return {
-        directly: () => bed.open({ command, args, cwd: bed.folder(), env: { npm_config_cache: cache, UV_CACHE_DIR: cache } }),
+        directly: () =>
+          bed.open({ command, args, cwd: bed.folder(), env: { npm_config_cache: cache, UV_CACHE_DIR: cache } }),
         through: () => bed.quorate('server', 'add', name, '--user-volumes', '--', command, ...args),
       }
     },
