@@ -246,7 +246,7 @@ function serveOperations(
   const queries = new ServerQueries({
     ...views,
     ...volumes,
-    dataWarnings: (server, asked) => dataWarnings(dataWarningParts(parts), server, asked),
+    dataWarnings: (...question) => dataWarnings(dataWarningParts(parts), ...question),
     progressOf: (node, job) => peers.rpc.request(node, readProgress, { job }, { timeoutMs: 1000 }).catch(() => null),
     hasAuthentication: () => parts.access.isEnabled,
     catchUp: () => ignoreRefusal(sessions.catchUp()),

@@ -362,6 +362,17 @@ describe('turning user volumes on', () => {
         expect(result.content.map(({ text }) => text)).toEqual(['new', expect.stringContaining('started empty')])
       }))
 
+    it('names the files that were not taken, also on a node without a replica', () =>
+      scenario(before, async (world) => {
+        const { cluster, update } = world
+        const { hosts } = await wander(world, ['old', 'new'])
+        await update({ volume: ofUsers, placement: { users: null, where: { node: hosts[1].id } } })
+        await cluster.time.sleep(30_000)
+        const { warnings, replicas } = await cluster.admin('GET /servers/s')
+        expect(replicas.map(({ node }) => node)).toEqual([hosts[1].id])
+        expect(warnings).toEqual([expect.stringContaining(`a user has files on ${hosts[0].id} that are not in their`)])
+      }))
+
     it('does not bring older files into a volume that was deleted', () =>
       scenario(resting, async (world) => {
         const { ada } = await wander(world, ['old', 'new'])
@@ -675,6 +686,11 @@ describe("a volume is its user's own", () => {
       expect(await ada.add('a')).toHaveLength(2002)
     }))
 })
+
+it('does not warn that replicas may have different data', () =>
+  scenario({ sandbox: true, placement: { replicas: 3 } }, async ({ cluster }) => {
+    expect((await cluster.admin('GET /servers/s')).warnings).toEqual([])
+  }))
 
 it('costs a user at rest no command, and without a process no directory', () =>
   scenario({ placement: { ...plain.placement, idleMs: 40_000 } }, async ({ cluster, hire }) => {

@@ -52,11 +52,15 @@ export function newerPackageWarnings(
 /** The first words of the warning about files in a folder that the operator has chosen. */
 export const inHostFolder = 'it writes to a folder in its sandbox.write'
 
-/** The warnings of `server show`. Replicas are alike, so one node speaks for all, except about the files of users. */
+/**
+ * The warnings of `server show`. Replicas are alike, so one node speaks for all, except about the files of users.
+ * `nodes` have a replica. Users may also have left files on any other of the `reachable` nodes.
+ */
 export async function dataWarnings(
   parts: DataWarningParts,
   server: ServerName,
   nodes: readonly NodeId[],
+  reachable: readonly NodeId[],
 ): Promise<string[]> {
   const { policy, update, rollout } = parts.registry.entries.get(server) ?? {}
   const hasUsers = policy !== undefined && sharingOf(policy).keepsUserState
@@ -65,19 +69,23 @@ export async function dataWarnings(
   const isLimitChanging = update !== undefined && update.previous.policy.volume?.bytesMax !== policy?.volume?.bytesMax
   // During a rollout, the node may answer for the version that is about to end.
   const settled = rollout?.status === 'running' ? undefined : policy
-  const [answers, unseen, unstored] = await Promise.all([
+  const others = hasUserVolumes(settled) ? reachable.filter((node) => !nodes.includes(node)) : []
+  const leftOn = async (node: NodeId): Promise<string | null> =>
+    leftBehind(server, node, await parts.rpc.request(node, readLeftFiles, { server }, { timeoutMs: answerMs }))
+  const [left, answers, unseen, unstored] = await Promise.all([
+    Promise.all(others.slice(0, userNodesAskedMax).map((node) => leftOn(node).catch(asNull))),
     Promise.all(asked.map((node) => dataWarning(parts, server, node))),
     Promise.all(asked.map(async (node) => (settled ? unseenFileWarnings(parts.rpc, settled, node) : []))),
     policy?.package && policy.volume && nodes[0] && !isLimitChanging
       ? parts.rpc.request(nodes[0], readUnstoredCode, { server }, { timeoutMs: answerMs }).catch(asNull)
       : null,
   ])
-  const found = answers.filter((answer) => answer !== null)
+  const found = [...answers, ...left].filter((answer) => answer !== null)
   const inVolume = [...new Set(unseen.flat()), ...(unstored ? [outsideVolume(unstored, hasUserVolumes(policy))] : [])]
   if (hasUserVolumes(policy)) return [...inVolume, ...found.slice(0, nodesAskedMax)]
   const withFiles = asked.filter((_, at) => answers[at] !== null)
-  const others = hasUsers && found.length > 1 ? `; its users' files are on ${withFiles.join(', ')}` : ''
-  return [...inVolume, ...found.slice(0, 1).map((first) => first + others)]
+  const onOthers = hasUsers && found.length > 1 ? `; its users' files are on ${withFiles.join(', ')}` : ''
+  return [...inVolume, ...found.slice(0, 1).map((first) => first + onOthers)]
 }
 
 /**

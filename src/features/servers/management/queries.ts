@@ -79,6 +79,7 @@ export class ServerQueries {
       status === 'ready' || status === 'sleeping' ? [node as NodeId] : [],
     )
     const asked = ready.filter(reachable).slice(0, replicasAskedMax)
+    const everyNode = this.#parts.nodes().map(({ id }) => id as NodeId)
     const reached = view.replicas.map(({ node }) => node as NodeId).filter(reachable)
     const failed = reached.filter((node) => replicas().get(name)?.get(node)?.status === 'failed')
     const entry = registry.entries.get(name)
@@ -106,7 +107,7 @@ export class ServerQueries {
       diagnostics.restarting(name as ServerName, asked),
       diagnostics.isRecovering(name as ServerName, revision ?? 0, failed.slice(0, replicasAskedMax)),
       diagnostics.listProblems(name as ServerName, asked),
-      this.#parts.dataWarnings(name as ServerName, ready.filter(reachable)),
+      this.#parts.dataWarnings(name as ServerName, ready.filter(reachable), everyNode.filter(reachable)),
       showPackage(this.#parts, entry),
       entry?.policy.transport === 'stdio' ? diagnostics.processes(name as ServerName, reached) : null,
       diagnostics.loads([view]),
@@ -228,7 +229,11 @@ export type QueryParts = ServerViewParts &
   Pick<PackageViewParts, 'progressOf'> & {
     readonly diagnostics: Diagnostics
     readonly refusals: Refusals
-    readonly dataWarnings: (server: ServerName, nodes: readonly NodeId[]) => Promise<string[]>
+    readonly dataWarnings: (
+      server: ServerName,
+      ready: readonly NodeId[],
+      reachable: readonly NodeId[],
+    ) => Promise<string[]>
     readonly hasAuthentication: () => boolean
     /** Never rejects. */
     readonly catchUp: () => Promise<unknown>

@@ -12,6 +12,7 @@ import type { Replica } from '../../../model/server/replica.ts'
 import { effectiveAffinity } from '../../../model/server/routing-policy.ts'
 import { cannotAskNote } from '../../../model/server/questions.ts'
 import { sharingOf, spreadsUsers } from '../../../model/server/sharing.ts'
+import { hasUserVolumes } from '../../../model/server/volume.ts'
 import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { jsonAt } from '../../../std/json/json-text.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
@@ -134,6 +135,8 @@ function disagreeingReplicas(entry: RegistryEntry, replicas: readonly Replica[])
   const count = Math.min(placement.replicas ?? Infinity, replicas.length)
   // The replicas of a personal server publish only a placeholder, so its tools are unknown.
   if (policy.transport !== 'stdio' || count < 2 || spreadsUsers(policy) || isPersonal(policy)) return null
+  // A user's volume follows them to any replica.
+  if (hasUserVolumes(policy)) return null
   const tools = writingToolsOf(policy, replicas)
   if (tools.length === 0) return null
   const named = tools.slice(0, toolsNamedMax).join(', ') + (tools.length > toolsNamedMax ? ', ...' : '')
