@@ -77,7 +77,6 @@ export function wirePackages(
     layers: async () => (await loading)?.machine.layers,
     prepare: async (server, stopped) => (await load()).machine.prepare(server, stopped),
     writersOf: async (server) => (await load()).machine.writersOf(server),
-    lastWriteOf: async (owner) => (await load()).machine.lastWriteOf(owner),
     writtenCopies: async (server) => (await load()).machine.writtenCopies(server),
     bringFiles: async (owner, directory) => (await load()).machine.bringFiles(owner, directory),
   }

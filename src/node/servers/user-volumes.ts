@@ -8,7 +8,6 @@ import { releaseUserVolume, userVolumesState } from '../../features/servers/volu
 import type { UserVolumes, VolumeServer } from '../../features/servers/volumes/per-user/user-volumes.ts'
 import { anonymousKey, credentialKey } from '../../model/identity/caller.ts'
 import type { NodeId, ServerName } from '../../model/ids.ts'
-import { OperatingError } from '../../model/operating-error.ts'
 import { hasUserVolumes } from '../../model/server/volume.ts'
 import { ReconcileLoop } from '../../state/reconcile-loop.ts'
 import type { Parts } from '../parts.ts'
@@ -49,8 +48,6 @@ export function wireUserVolumes(parts: UserVolumeParts, packages: UserPackages):
 async function start(parts: UserVolumeParts, packages: UserPackages): Promise<UserVolumes> {
   const { UserVolumes } = await import('../../features/servers/volumes/per-user/user-volumes.ts')
   const { findLeftFiles, readLeftFiles } = await import('../../features/servers/volumes/per-user/left-files.ts')
-  const { lastSavedAt } = await import('../../features/servers/volumes/per-user/earlier-files.ts')
-  const { readSavedAt } = await import('../../features/servers/volumes/per-user/source-node.ts')
   const { node, config, blobs, cluster, peers, programs, disk, stops, clock, random, log } = parts
   const { registry, upstreams, bindings } = parts.servers
   const definitionOf = (server: ServerName): VolumeServer | undefined => {
@@ -76,7 +73,6 @@ async function start(parts: UserVolumeParts, packages: UserPackages): Promise<Us
       !peers.reachable(other) &&
       cluster.state.members().some((member) => member.node === other) &&
       !peers.gossip.members().some((member) => member.node === other),
-    members: () => cluster.state.members().map((member) => member.node),
     definitionOf,
     principals: () => principalsOf(parts),
     isGone: (owner) => parts.dataOwners.isGone(owner),
@@ -108,19 +104,12 @@ async function start(parts: UserVolumeParts, packages: UserPackages): Promise<Us
       settled.add(name)
     }
   }, parts)
-  const places = { ...disk, dataDir: config.node.dataDir, homeOf: programs.homeOf.bind(programs) }
-  peers.rpc.handle(readSavedAt, async ({ server: name, owner: account }) => {
-    const server = definitionOf(name)
-    if (server === undefined) throw new OperatingError('not-found', 'this node does not have that version yet')
-    // Only a process with a volume is exclusive.
-    const mayWrite = parts.servers.connections.pool.ownedBy(name, account).some(({ quota }) => !quota.isExclusive)
-    return mayWrite ? clock.now() : lastSavedAt({ ...places, packages }, { ...server, account })
-  })
   peers.rpc.handle(readLeftFiles, async ({ server: name }) => {
     const server = definitionOf(name)
     if (server === undefined || !settled.has(name)) return []
     const copies = server.package ? await packages.writtenCopies(server) : []
-    return findLeftFiles({ ...places, copies }, server, new Set(principalsOf(parts).keys()))
+    const places = { ...disk, dataDir: config.node.dataDir, homeOf: programs.homeOf.bind(programs), copies }
+    return findLeftFiles(places, server, new Set(principalsOf(parts).keys()))
   })
   registry.onChange(() => sweep.trigger())
   sweep.trigger()

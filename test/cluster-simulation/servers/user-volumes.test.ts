@@ -274,29 +274,6 @@ describe('turning user volumes on', () => {
       },
     ))
 
-  it.each(['is working', 'has no process'])(
-    'brings back the files that a move has left behind, if the user %s',
-    (how) =>
-      scenario(
-        { ...before, placement: { ...plain.placement, ...(how === 'has no process' && { idleMs: 20_000 }) } },
-        async ({ cluster, hire, update, records }) => {
-          const users = await team(hire, 6)
-          for (const [at, user] of users.entries()) await user.add(`old${at}`)
-          const host = await users[0].host()
-          await cluster.time.sleep(500)
-          host.kill()
-          await cluster.time.sleep(8000)
-          expect(await users[0].call('read')).toBe('')
-          for (const user of users) await user.call('read')
-          await host.start()
-          await cluster.time.sleep(how === 'has no process' ? 60_000 : 10_000)
-          await update({ volume: ofUsers })
-          await cluster.waitFor('all volumes', () => records().filter(({ bytes }) => bytes > 0).length === users.length)
-          for (const [at, user] of users.entries()) expect(await user.call('read')).toBe(`old${at}`)
-        },
-      ),
-  )
-
   it("prefers a user's present files to those that a move has left behind", () =>
     scenario(before, async ({ cluster, hire, update }) => {
       const ada = await hire('ada')
@@ -331,26 +308,18 @@ describe('turning user volumes on', () => {
     }
     const resting = { ...before, placement: { ...plain.placement, idleMs: 20_000 } }
 
-    it.for([before, resting])('takes the newest files if the last node has none (%#)', (entry) =>
+    it.for([before, resting])('says that the volume is empty, and where the files are (%#)', (entry) =>
       scenario(entry, async (world) => {
-        const { ada } = await wander(world, ['old', 'new', null])
+        const { ada, hosts } = await wander(world, ['old', null])
         await world.update({ volume: ofUsers })
         await world.cluster.time.sleep(5000)
-        expect(await ada.call('read')).toBe('new')
+        const { result } = await ada.send('add', { note: 'new' })
+        expect(result.content.map(({ text }) => text)).toEqual(['new', expect.stringContaining('started empty')])
+        await world.cluster.time.sleep(30_000)
+        const { warnings } = await world.cluster.admin('GET /servers/s')
+        expect(warnings).toEqual([expect.stringContaining(`a user has files on ${hosts[0].id} that are not in their`)])
       }),
     )
-
-    it("waits for a node that is down until the user's first call", () =>
-      scenario(resting, async (world) => {
-        const { ada, hosts } = await wander(world, ['old', null])
-        hosts[0].kill()
-        await world.cluster.time.sleep(30_000)
-        await world.update({ volume: ofUsers })
-        await world.cluster.time.sleep(10_000)
-        await hosts[0].start()
-        await world.cluster.time.sleep(10_000)
-        expect(await ada.call('read')).toBe('old')
-      }))
 
     it('does not call an empty home kept files', () =>
       scenario(before, async (world) => {

@@ -238,18 +238,6 @@ export class LocalMachine implements Machine, PackageProvider {
     return writers
   }
 
-  /** The wall time of one such principal's last write, or null if they are not among them. */
-  async lastWriteOf(
-    owner: Pick<ConfiguredServer, 'name' | 'trustDomain'> & { account: string },
-  ): Promise<number | null> {
-    const times: number[] = []
-    for (const copy of this.#copies.unstored(owner).filter(({ account }) => account === owner.account))
-      for (const part of this.#partsToSeed(copy))
-        if (await this.#copies.hasWritten(copy.directory, [part]))
-          times.push((await this.#copies.lastWrite(copy.directory, part))?.changedAt ?? 0)
-    return times.length === 0 ? null : Math.max(...times)
-  }
-
   /** The own directories in copies of earlier definitions in which principals have written. */
   async writtenCopies(server: Pick<ConfiguredServer, 'name' | 'trustDomain'>): Promise<WrittenCopy[]> {
     const current = this.#ports.replicas.get(server.name)?.state.current?.launched.server

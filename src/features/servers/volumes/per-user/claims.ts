@@ -34,8 +34,8 @@ export type ClaimRequest = {
   readonly name: string
   /** Needed only for a new volume. */
   readonly principal: string | undefined
-  /** Finds the node that may have the files that a new volume starts with. */
-  readonly findSource: () => Promise<string | undefined>
+  /** The node of the user's last process, which may have the files that a new volume starts with. */
+  readonly formerNode: string | undefined
   readonly cancelled: AbortSignal
 }
 
@@ -67,7 +67,7 @@ export class UserVolumeClaims {
   }
 
   /** Returns the writer's token, or null if another node has claimed the volume meanwhile. */
-  async claim({ name, principal, findSource, cancelled }: ClaimRequest): Promise<number | null> {
+  async claim({ name, principal, formerNode, cancelled }: ClaimRequest): Promise<number | null> {
     const { state, node, clock } = this.#parts
     const record = state.tables.volumes.get(name)
     if (record === undefined && principal === undefined)
@@ -80,13 +80,8 @@ export class UserVolumeClaims {
     // A lease from before the last claim may outlast the process of that claim.
     const quietAt = (this.#changedAt.get(name) ?? this.#startedAt) + readLeaseWaitMs
     const epoch = (record?.epoch ?? 0) + 1
-    const from = (record === undefined ? await findSource() : record.node) ?? node
+    const from = (record === undefined ? formerNode : record.node) ?? node
     const isReleased = from === node || (await this.#release(from as NodeId, { name, epoch }, cancelled))
-    if (record === undefined && from !== node && !state.tables.volumes.has(name)) {
-      // The process there may have ended without writing anything. The files are then on another node.
-      const next = (await findSource()) ?? node
-      if (next !== from && next !== node) await this.#release(next as NodeId, { name, epoch }, cancelled)
-    }
     if (cancelled.aborted) throw new OperatingError('cancelled', 'the process was stopped')
     const input = { name, node, epoch, principal }
     const writer = await acrossElection(() => state.propose('claim', input), { clock, isIdempotent: true })

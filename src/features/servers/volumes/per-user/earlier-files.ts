@@ -10,7 +10,6 @@ import type { ServerName } from '../../../../model/ids.ts'
 import type { ServerPolicy } from '../../../../model/server/server-policy.ts'
 import type { Files } from '../../../../std/os/files.ts'
 import { volumeDirectory } from '../local-volumes.ts'
-import type { findStrayFiles } from '../stray-files.ts'
 import type { Seed } from '../volume.ts'
 
 export type FileOwner = Pick<ServerPolicy, 'name' | 'trustDomain' | 'sandbox' | 'package' | 'volume'> & {
@@ -24,8 +23,6 @@ export type EarlierFileParts = {
   readonly packages: {
     /** The users who have written beside the code of the server's package on this node. */
     writersOf(server: Omit<FileOwner, 'account'>): Promise<ReadonlySet<string>>
-    /** The wall time of the user's last write there, or null. */
-    lastWriteOf(owner: FileOwner): Promise<number | null>
     /** Copies what the user has written there into the volume's directory. Returns whether there was anything. */
     bringFiles(owner: FileOwner, directory: string): Promise<boolean>
   }
@@ -78,27 +75,6 @@ export async function withEarlierFiles(
     return hasFiles && readEarlierNote(parts, server.name, account) === null
   })
 }
-
-/** The wall time at which the user last saved such a file, or null. Caches and logs in a home do not count. */
-export async function lastSavedAt(
-  parts: EarlierFileParts & { readonly findStrayFiles: typeof findStrayFiles },
-  owner: FileOwner,
-): Promise<number | null> {
-  const { files, dataDir, packages } = parts
-  if (readEarlierNote(parts, owner.name, owner.account) !== null) return null
-  let savedAt = owner.package ? await packages.lastWriteOf(owner) : null
-  const directory = homeIn(parts, owner)
-  if (directory === null || !files.existsSync(directory)) return savedAt
-  // A search names only a few files, so each further one looks for newer files.
-  for (let searches = 0; searches < searchesMax; searches += 1) {
-    const found = await parts.findStrayFiles({ dataDir, directory, since: savedAt ?? 0 })
-    if (found.length === 0) break
-    savedAt = Math.max(...(await Promise.all(found.map(async (file) => (await files.stat(file)).mtimeMs))))
-  }
-  return savedAt
-}
-
-const searchesMax = 16
 
 export function seedOf(parts: EarlierFileParts, owner: FileOwner): Seed {
   return async (directory) => {

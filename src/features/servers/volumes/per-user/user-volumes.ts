@@ -34,7 +34,6 @@ import { seedOf, withEarlierFiles } from './earlier-files.ts'
 import type { EarlierFileParts, FileOwner } from './earlier-files.ts'
 import { readUserVolumeKey, userVolumeKey, type userVolumesState } from './state.ts'
 import { noteMigration, prepareMigration } from './migration.ts'
-import { findSource, type SourceNodeParts } from './source-node.ts'
 import { isStranded, refuseStranded } from './stranded-runs.ts'
 import { VolumeSizes } from './volume-sizes.ts'
 import { WorkingCopies, type WorkingCopy } from './working-copies.ts'
@@ -48,7 +47,6 @@ export type VolumeServer = Omit<FileOwner, 'account'> & {
 
 export type UserVolumesOptions = Omit<LocalVolumesOptions, 'placement' | 'restart'> &
   ClaimParts &
-  SourceNodeParts &
   EarlierFileParts & {
     readonly state: ModuleHandle<typeof userVolumesState>
     readonly pool: Pick<Pool, 'ownedBy'>
@@ -60,6 +58,8 @@ export type UserVolumesOptions = Omit<LocalVolumesOptions, 'placement' | 'restar
     readonly isGone: (owner: string) => boolean
     /** Whether the user can make requests with this credential now. */
     readonly isPresent: (owner: string, id: string) => boolean
+    /** The node of the user's last process. */
+    readonly nodeOf: (server: ServerName, owner: string) => string | undefined
   }
 
 export class UserVolumes {
@@ -209,14 +209,13 @@ export class UserVolumes {
   }
 
   /**
-   * Makes volumes of the files that users without a process have on this node, unless another node has those
-   * that count (`source-node.ts`).
+   * Makes volumes of the files that users without a process have on this node, unless their last process ran on
+   * another.
    */
   async storeEarlierFiles(server: VolumeServer, accounts?: readonly string[]): Promise<void> {
     const known = this.#options.principals()
     const store = async (account: string): Promise<void> => {
-      const isUserWaiting = accounts !== undefined
-      if (!known.has(account) || !(await prepareMigration(this.#options, { ...server, account }, isUserWaiting))) return
+      if (!known.has(account) || !prepareMigration(this.#options, { ...server, account })) return
       await (await this.attach(server, account, this.#stopped.signal)).detach()
     }
     const waiting = await withEarlierFiles(this.#options, server, accounts ?? known.keys())
@@ -249,10 +248,7 @@ export class UserVolumes {
     }
     const isNew = !state.tables.volumes.has(name)
     const principal = isNew ? (entry.principal ?? principals().get(owner)) : undefined
-    // A user without a last process is nearly always new, and should not wait for every node's answer.
-    const findNode = async (): Promise<string | undefined> =>
-      nodeOf(server, owner) && (await findSource(this.#options, server, owner)).node
-    return this.claims.claim({ name, principal, findSource: findNode, cancelled })
+    return this.claims.claim({ name, principal, formerNode: nodeOf(server, owner), cancelled })
   }
 
   #recordChanged(name: string): void {
