@@ -99,7 +99,9 @@ it('is installed once from its lock file, and then changes, moves and rolls back
   await lock({ part: '^1.1', native: '^1' })
   await registry.stop()
   const failed = await quorate('server', 'update', ...upload)
-  expect(failed).toMatchObject({ code: 1, stderr: expect.stringMatching(/failed to install.*ECONN/) })
+  // npm words the reason in two ways, depending on whether the proxy's close or its reset arrives first.
+  const cause = /npm error code ECONN[^]*failed to install.*request to \S+\/part\/\S+ failed, reason: /
+  expect(failed).toMatchObject({ code: 1, stderr: expect.stringMatching(cause) })
   expect(await answer()).toEqual([2, '1.0.0'])
 
   await registry.resume()
