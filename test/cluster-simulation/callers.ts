@@ -103,13 +103,17 @@ export function connect(stage: Stage, client) {
     })
     if (body.id === undefined) return outcomeOf(body)
     client.run = body.id
+    let last
     const ended = async () => {
       await cluster.time.sleep(100)
-      const { body: shown } = await stage.send(person.key, `GET /runs/${body.id}`)
-      return Boolean(shown.finishedAt) && shown
+      last = (await stage.send(person.key, `GET /runs/${body.id}`)).body
+      return Boolean(last.finishedAt) && last
     }
     const shown = await cluster.time.until(ended, patienceMs, 300)
-    if (shown === undefined) return { error: { code: 'abandoned', message: `run ${body.id} has not ended` } }
+    if (shown === undefined) {
+      const pausedBy = Object.values(last.steps ?? {}).find(({ status }) => status === 'unknown')?.error?.message
+      return { error: { code: 'abandoned', message: `run ${body.id} has not ended${pausedBy ? `: ${pausedBy}` : ''}` } }
+    }
     // The removal of a person cancels their runs, whatever those have done by then.
     if (shown.status === 'cancelled') return { error: { code: 'abandoned', message: `run ${body.id} was cancelled` } }
     // The key was revoked while the run was read.
