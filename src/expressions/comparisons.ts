@@ -17,23 +17,38 @@ export type Comparison = {
 
 /** The source must compile. */
 export function comparisonsIn(source: string): Comparison[] {
-  const found: Comparison[] = []
-  function note(kind: Comparison['kind'], subject: ASTNode, constants: readonly ASTNode[]): void {
+  return [...nodesOf(environment.parse(source).ast)].flatMap(operandsOf).flatMap(({ kind, subject, others }) => {
     const path = pathOf(subject)
-    for (const constant of constants)
-      if (path !== null && constant.op === 'value') found.push({ kind, path, value: constant.args })
+    return others.flatMap((other) => (path !== null && other.op === 'value' ? { kind, path, value: other.args } : []))
+  })
+}
+
+/** The paths that are used in any other way than in a `Comparison`, as in `a.b.matches("x")`. The source must compile. */
+export function uncomparedPathsIn(source: string): string[][] {
+  const nodes = [...nodesOf(environment.parse(source).ast)]
+  const withConstants = nodes.flatMap(operandsOf).filter(({ others }) => others.every(({ op }) => op === 'value'))
+  const compared = new Set(withConstants.map(({ subject }) => subject))
+  return nodes.map((node) => (compared.has(node) ? null : pathOf(node))).filter((path) => path !== null)
+}
+
+type Operands = { readonly kind: Comparison['kind']; readonly subject: ASTNode; readonly others: readonly ASTNode[] }
+
+function operandsOf(node: ASTNode): Operands[] {
+  if (node.op === '==' || node.op === '!=') {
+    const [left, right] = node.args
+    return [
+      { kind: 'equals', subject: left, others: [right] },
+      { kind: 'equals', subject: right, others: [left] },
+    ]
   }
-  for (const node of nodesOf(environment.parse(source).ast)) {
-    if (node.op === '==' || node.op === '!=') {
-      note('equals', node.args[0], [node.args[1]])
-      note('equals', node.args[1], [node.args[0]])
-    } else if (node.op === 'in') {
-      const [item, collection] = node.args
-      if (collection.op === 'list') note('equals', item, collection.args)
-      else note('contains', collection, [item])
-    } else if (node.op === 'rcall' && node.args[0] === 'startsWith') note('starts', node.args[1], node.args[2])
+  if (node.op === 'in') {
+    const [item, collection] = node.args
+    return collection.op === 'list'
+      ? [{ kind: 'equals', subject: item, others: collection.args }]
+      : [{ kind: 'contains', subject: collection, others: [item] }]
   }
-  return found
+  if (node.op !== 'rcall' || node.args[0] !== 'startsWith') return []
+  return [{ kind: 'starts', subject: node.args[1], others: node.args[2] }]
 }
 
 /**

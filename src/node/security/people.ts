@@ -62,11 +62,11 @@ export function wirePeople(parts: PeopleParts, chain: () => string | null): Hold
     holdings,
     keptKeys: parts.dataOwners,
     lapsedFileWarnings: (name, successor) => lapsedFileWarnings(parts.dataOwners, parts.fileInventory, name, successor),
-    policiesNaming: async (id) => {
+    policiesDependingOn: async (id) => {
       const { current } = parts.policies.declared
       if (current.length === 0) return []
-      const { namesPrincipal } = await import('../../features/security/rules/core/condition-lint.ts')
-      return current.filter((policy) => namesPrincipal(policy, id)).map(({ name }) => name)
+      const { dependsOnExactId } = await import('../../features/security/rules/core/condition-lint.ts')
+      return current.filter((policy) => dependsOnExactId(policy, id)).map(({ name }) => name)
     },
     confirmEverywhere: () => confirmOnAllNodes(peers.rpc, members()),
     clock,

@@ -237,7 +237,7 @@ it('a new key escapes a policy on its name only if it is asked to be fresh, and 
       await cluster.admin(`DELETE /keys/${name}`)
     }
     for (const route of ['POST /keys', 'POST /invitations'])
-      expect(await refusalOf(create(route, 'bob'))).toMatch(/policy "not-bob" names key:bob.*--take-over.*--fresh/)
+      expect(await refusalOf(create(route, 'bob'))).toMatch(/policy "not-bob" .* not key:bob.*--take-over.*--fresh/)
     expect((await create('POST /keys', 'cy')).body).toMatchObject({
       principal: expect.stringMatching(/^key:cy#/),
       warnings: [],
@@ -246,9 +246,25 @@ it('a new key escapes a policy on its name only if it is asked to be fresh, and 
     expect((await create('POST /keys', 'bob', { fresh: false })).body.principal).toBe('key:bob')
     await cluster.admin('DELETE /keys/bob')
     const { principal, warnings } = (await create('POST /keys', 'bob', { fresh: true })).body
-    expect(warnings).toEqual([expect.stringContaining('policy "not-bob" names key:bob')])
+    expect(warnings).toEqual([expect.stringMatching(/policy "not-bob" .* not key:bob/)])
     await cluster.waitFor('the warning', async () =>
       (await cluster.admin('GET /status')).warnings.some((each) => each.includes(`its principal is ${principal}`)),
     )
+  })
+})
+
+it.each([
+  'principal.id.endsWith("-ci")',
+  'principal.id.matches("^key:.*-ci$")',
+  'principal.id == "key:" + arguments.owner',
+  'principal.id.startsWith("key:web") && principal.id.split(":")[1] == "shop-ci"',
+])('a new key does not escape the policy %s unasked', (when) => {
+  const policies = [{ name: 'no-ci', tools: ['*'], when, deny: 'no' }]
+  return simulate({ nodes: 1, config: { ...config, policies } }, async (cluster) => {
+    await cluster.must(await keyFor(cluster, 'shop-ci', 'operator'), 'PUT /credentials/shop', { value: 'secret' })
+    await cluster.admin('DELETE /keys/shop-ci')
+
+    const again = cluster.send(adminKey, 'POST /keys', { name: 'shop-ci', roles: ['client'] })
+    expect(await refusalOf(again)).toMatch(/policy "no-ci" .*--take-over.*--fresh/)
   })
 })

@@ -28,8 +28,8 @@ export type KeyPorts = {
   readonly keptKeys: { trackedIdsOf(name: string): string[]; release(ids: readonly string[]): Promise<void> }
   /** Warns of the files of earlier keys of this name, which a new key does not get. */
   readonly lapsedFileWarnings: (name: string, successor: string) => Promise<string[]>
-  /** The names of the policies whose condition tests for exactly this principal. */
-  readonly policiesNaming: (id: string) => Promise<string[]>
+  /** The names of the policies whose condition may treat a fresh key differently from this principal. */
+  readonly policiesDependingOn: (id: string) => Promise<string[]>
   /** Returns the nodes that have not applied what is committed. */
   readonly confirmEverywhere: () => Promise<readonly string[]>
   readonly clock: Clock
@@ -236,8 +236,11 @@ export async function successionOf(ports: KeyPorts, name: string, fresh: boolean
   const left = heldByName(ports.holdings, id)
   const isFresh = fresh ?? left.length > 0
   // If the name is taken, the caller gets that error instead.
-  const policies = isFresh && activeKeysNamed(ports.access, name).length === 0 ? await ports.policiesNaming(id) : []
-  const unmatched = policies.map((policy) => `policy "${policy}" names ${id}, which does not match a fresh key`)
+  const policies =
+    isFresh && activeKeysNamed(ports.access, name).length === 0 ? await ports.policiesDependingOn(id) : []
+  const unmatched = policies.map(
+    (policy) => `policy "${policy}" tests principal.id, which is not ${id} for a fresh key`,
+  )
   if (fresh === undefined && unmatched.length > 0)
     throw new OperatingError(
       'conflict',

@@ -2,7 +2,7 @@
  * Finds the parts of a policy's condition that name something which no call can have, and so always have the same
  * value.
  */
-import { comparisonsIn, type Comparison } from '../../../../expressions/comparisons.ts'
+import { comparisonsIn, uncomparedPathsIn, type Comparison } from '../../../../expressions/comparisons.ts'
 import { compileExpression } from '../../../../expressions/expression.ts'
 import { principalVariable } from '../../../../expressions/principal.ts'
 import { suggestion } from '../../../../std/text/suggestion.ts'
@@ -25,11 +25,16 @@ export function conditionProblems(rule: Rule, named: NamedTools, subject: Subjec
   ].filter((problem) => problem !== null)
 }
 
-/** Whether the condition tests `principal.id` for exactly this id. */
-export function namesPrincipal({ when }: Rule['policy'], id: string): boolean {
-  if (!when?.includes(id)) return false
-  return comparisonsIn(when).some(
-    ({ kind, path, value }) => kind === 'equals' && path.join('.') === 'principal.id' && value === id,
+/**
+ * Whether the condition may treat `ID#TAG` differently from this id. Only a comparison with another id, or with a prefix, is
+ * sure not to. A pattern, a suffix or a computed value may.
+ */
+export function dependsOnExactId({ when }: Rule['policy'], id: string): boolean {
+  if (when === null) return false
+  const isId = (path: readonly string[]): boolean => path.join('.') === 'principal.id'
+  return (
+    uncomparedPathsIn(when).some(isId) ||
+    comparisonsIn(when).some(({ kind, path, value }) => kind === 'equals' && isId(path) && value === id)
   )
 }
 
