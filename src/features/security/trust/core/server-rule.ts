@@ -44,8 +44,9 @@ export type ServerFacts = {
  */
 export function forbiddingSecret({ next, current, history }: ServerFacts): Secret | undefined {
   if (current !== undefined && hasSameCode(current.entry, next.entry)) return undefined
-  // Homes are kept apart by what their processes see, but all versions share one volume.
-  const onVolume = next.entry['volume'] ? history.filter(({ entry }) => entry['volume']).flatMap(secretsOf) : []
+  // Homes are kept apart by what their processes see, but all versions share one volume. Users' volumes are not in it.
+  const withVolume = next.entry['volume'] ? history.filter(({ entry }) => entry['volume']) : []
+  const onVolume = withVolume.flatMap(secretsOf).filter(({ kind }) => kind !== 'userVolumes')
   if (history.some(({ entry, isRestorable }) => isRestorable && hasSameCode(entry, next.entry))) {
     // Anyone could replace the code of a version without secrets, and so get the calls of this one's users.
     const dropped = protectingSecret(next) === undefined ? current && protectingSecret(current) : undefined
