@@ -12,6 +12,7 @@ import { invitationHoldings, keyHoldingSource } from './security/access/holdings
 import { approvalHoldings, heldCallHoldings } from './security/approvals/holdings.ts'
 import { grantHoldings } from './security/authorization-server/holdings.ts'
 import { accountHoldings, credentialHoldings } from './security/credentials/holdings.ts'
+import { removedServerHoldings } from './security/trust/holdings.ts'
 import { processHoldings } from './servers/bindings/holdings.ts'
 import { serverHoldings, uploadHoldings } from './servers/registry/holdings.ts'
 import { userVolumeHoldings } from './servers/volumes/per-user/holdings.ts'
@@ -42,6 +43,7 @@ export const holdingSources: readonly HoldingSource[] = [
   joinHoldings,
   credentialHoldings,
   serverHoldings,
+  removedServerHoldings,
   uploadHoldings,
   groupHoldings,
   settingHoldings,
@@ -62,8 +64,6 @@ export const unrecordedTables: Readonly<Record<string, readonly string[]>> = {
     'servers.disabled',
     'servers.restarts',
     'packages.refreshes',
-    'trust.volumeHeirs',
-    'trust.reservedNames',
     'trust.disabledByOperator',
     'trust.servedNames',
   ],

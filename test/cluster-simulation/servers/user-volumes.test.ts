@@ -7,6 +7,7 @@ import {
   isolate,
   newestParts,
   onCommand,
+  registryState,
   restoreBackup,
   simulate,
   userVolumesState,
@@ -639,6 +640,40 @@ describe("a volume is its user's own", () => {
       await cluster.admin('DELETE /keys/olga')
       const { key } = await hire('olga', { roles: ['operator'] })
       expect((await cluster.send(key, 'PATCH /servers/s', { args: ['--dump'] })).status).toBe(403)
+    }))
+
+  it.for([
+    ['at once', false],
+    ['when it can no longer be restored', true],
+  ])("does not give the volume of a revoked key's removed server to a new key of that name: %s", ([, isDiscarded]) =>
+    scenario({}, async ({ cluster, hire }) => {
+      const add = async ({ key }) => {
+        const entry = { name: 't', ...plain, isolation: 'shared', volume: true, env: { API_TOKEN: 'a-long-secret' } }
+        return (await cluster.send(key, 'POST /servers', entry)).status
+      }
+      const olga = await hire('olga', { roles: ['operator'] })
+      await add(olga)
+      await cluster.serverWhen('t', ({ isServing }) => isServing)
+      await cluster.must(olga.key, 'POST /tools/t__add/call', { arguments: { note: 'secret' } })
+      await cluster.must(olga.key, 'DELETE /servers/t')
+      await cluster.admin('DELETE /keys/olga')
+      const registry = cluster.machines[0].parts.cluster.module(registryState)
+      if (isDiscarded) await registry.propose('discardRemoved', [...registry.tables.removed.keys()])
+      const next = await cluster.admin('POST /keys', { name: 'olga', roles: ['operator'] })
+      expect(next.declines).toEqual([{ kind: 'servers', text: '1 removed server (t)' }])
+      expect(await add(next)).toBe(403)
+    }),
+  )
+
+  it("lets an operator change a server that has one shared volume in place of its users' volumes", () =>
+    scenario({}, async ({ cluster, hire }) => {
+      const olga = await hire('olga', { roles: ['operator'] })
+      const change = async (patch) => (await cluster.send(olga.key, 'PATCH /servers/s', patch)).status
+      await (await hire('ada')).add('secret')
+      await cluster.admin('PATCH /servers/s', { isolation: 'shared', placement: null, volume: { per: null } })
+      await cluster.serverWhen('s', ({ updating }) => !updating)
+      expect(await change({ ...plain, args: ['--dump'], volume: ofUsers })).toBe(403)
+      expect(await change({ args: ['--dump'] })).toBe(200)
     }))
 
   it('refuses only the writes of the user who exceeds a limit, and says what to do', () =>

@@ -15,6 +15,7 @@ export { approvalsState } from '../../../src/features/security/approvals/state.t
 export { historiesState } from '../../../src/features/cluster/membership/histories/state.ts'
 export { peopleState } from '../../../src/features/security/people/state.ts'
 export { volumesState } from '../../../src/features/servers/volumes/state.ts'
+export { registryState } from '../../../src/features/servers/registry/state/registry.ts'
 export { userVolumesState } from '../../../src/features/servers/volumes/per-user/state.ts'
 export { limits, quota } from '../../../src/features/workflows/base/limits.ts'
 export { workflowState } from '../../../src/features/workflows/state/module.ts'

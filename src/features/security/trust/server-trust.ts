@@ -28,7 +28,7 @@ import type { Entry, Exposure, Secret } from './core/server-rule.ts'
 import { grantCredentials } from './credential-grants.ts'
 import { isBound, type Definition, type PastDefinition } from './server-exposure.ts'
 import type { ServerExposure, ServerTrustPorts } from './server-exposure.ts'
-import { reservedNamesMax, userVolumeHeirKey } from './state.ts'
+import { reservedNamesMax, serverOfHeirKey, userVolumeHeirKey } from './state.ts'
 import { sameValue } from '../../../std/same-value.ts'
 
 export class ServerTrust implements ChangeAuthority {
@@ -283,7 +283,7 @@ export class ServerTrust implements ChangeAuthority {
   #outdatedHeirs(): readonly string[] {
     const { state, volumeWriter, userVolumes } = this.#ports
     const isDeleted = (key: string): boolean => {
-      const [server = key] = key.split('/')
+      const server = serverOfHeirKey(key)
       return key === server ? volumeWriter(server) === undefined : userVolumes(server, 1).length === 0
     }
     return firstBatch(state.tables.volumeHeirs.keys().filter(isDeleted))

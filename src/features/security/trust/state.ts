@@ -27,6 +27,7 @@ type Reservation = { readonly name: string; readonly heirs: readonly string[] | 
 
 /** For the volume of a server's only user. A server's name has no slash. */
 export const userVolumeHeirKey = (server: string): string => `${server}/`
+export const serverOfHeirKey = (key: string): string => key.replace(/\/$/, '')
 
 export const reservedNamesMax = 10_000
 

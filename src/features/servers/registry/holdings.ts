@@ -8,7 +8,7 @@ import { historyOf } from './state/versions.ts'
 export const serverHoldings: HoldingSource = {
   kind: 'servers',
   noun: 'server definition',
-  tables: tablesOf(registryState, 'registered', 'versions', 'rollouts', 'removed'),
+  tables: tablesOf(registryState, 'registered', 'versions', 'rollouts'),
   onLeak: 'stays',
   onRevoke: 'passes',
   onRemove: 'stays',
@@ -25,7 +25,7 @@ export const uploadHoldings: HoldingSource = {
   noun: 'upload',
   tables: tablesOf(packagesState, 'uploads'),
   onLeak: 'stays',
-  onRevoke: 'stays',
+  onRevoke: 'passes',
   onRemove: 'stays',
   list: ({ module }, principal) =>
     module(packagesState)
