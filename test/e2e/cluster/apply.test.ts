@@ -66,7 +66,7 @@ it('prunes only with consent, and keeps the volume', { timeout: 120_000 }, async
   expect(await apply({}, '--prune', '--yes')).toMatchObject({
     code: 0,
     stderr: expect.stringMatching(
-      /in volumes unreachable; .*"quorate server restore notes" undoes that; the cluster keeps them.*\nremoved server notes\n$/,
+      /in volumes unreachable; .*an admin can undo that with "quorate server restore notes"; the cluster keeps them.*\nremoved server notes\n$/,
     ),
   })
   expect((await apply({ notes })).stdout).toContain('+ add server notes')

@@ -35,7 +35,7 @@ export class BackupMount {
     if (current === mount || entryOf(current, mount) === null) return
     throw new OperatingError(
       'storage-failed',
-      `${mount} is not mounted, so ${this.#dir} would be on another disk than before; mount it, and restart the node; to accept the other disk, delete ${this.#note}`,
+      `${mount} is not mounted, so ${this.#dir} would be on another disk than before; mount it, and restart the node; to accept the other disk, delete ${this.#note} before the restart`,
     )
   }
 

@@ -103,7 +103,7 @@ function serverText({ cause, place, server, items }: Loss, whose: string, { afte
   const lead = `removing server ${server}`
   const users = items.some(({ user }) => user !== null) ? " --user '*'" : ''
   if (place === 'volume')
-    return `${lead} leaves ${what} unreachable; for 7 days, "quorate server restore ${server}" undoes that; the cluster keeps them for the next server of that name, until "quorate server volume delete ${server}${users}"`
+    return `${lead} leaves ${what} unreachable; for 7 days, an admin can undo that with "quorate server restore ${server}"; the cluster keeps them for the next server of that name, until "quorate server volume delete ${server}${users}"`
   return `${lead} leaves ${what} unreachable; for 7 days, an admin can bring them back with "quorate server restore ${server}"`
 }
 

@@ -38,7 +38,7 @@ it('creates no folder in place of the mount, until the user follows the advice',
   rmSync(at('mnt/nas/backups'), { recursive: true })
   const { message } = await open('mnt/nas/backups', []).catch((error) => error)
   expect(existsSync(at('mnt/nas/backups'))).toBe(false)
-  rmSync(/delete (.*)$/.exec(message)[1])
+  rmSync(/delete (.*) before the restart$/.exec(message)[1])
   await open('mnt/nas/backups', [])
   expect(existsSync(at('mnt/nas/backups'))).toBe(true)
 })
