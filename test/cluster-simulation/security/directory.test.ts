@@ -51,6 +51,20 @@ describe('the list', () => {
       expect((await cluster.send(moved, 'GET /people')).status).toBe(403)
     }))
 
+  it('does not take the removal of an earlier key for that of the active key of its name', () =>
+    play({}, async (cluster) => {
+      await call(cluster, await keyFor(cluster, 'hal', 'client'))
+      await cluster.admin('DELETE /keys/hal')
+      const key = await keyFor(cluster, 'hal', 'client', { fresh: true })
+      const { body } = await cluster.send(adminKey, 'DELETE /people/key:hal')
+      const [, active] = /the active key of that name is (\S+);/.exec(body.error.message)
+
+      expect((await cluster.admin('DELETE /people/key:hal?force=true')).id).toBe('key:hal')
+      expect(await rolesOf(cluster, key)).toEqual(['client'])
+      await cluster.admin(`DELETE /people/${encodeURIComponent(active)}`)
+      expect((await cluster.send(key, 'GET /whoami')).status).toBe(401)
+    }))
+
   it('resolves a bare name wherever a principal is asked for, and reveals nobody to a client', () =>
     play({}, async (cluster) => {
       const [ada, bob] = [

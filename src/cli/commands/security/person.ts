@@ -27,7 +27,7 @@ export function addPerson(program: Command, context: CommandContext): void {
   verb('show <id>', 'show a person and what they hold, by id or name', show)
   verb('remove <id>', 'remove a person, and end everything that acts for them', remove)
     .option('--yes', 'do not ask for confirmation')
-    .option('--force', 'remove them even if no other admin is known')
+    .option('--force', 'remove them even if no other admin is known, or a newer key has their name')
   verb('readmit <id>', 'let a removed user of the issuer in again, with nothing', readmit)
   verb('transfer [old] [new]', "give a person's files to a successor, without overwriting any", transfer)
     .option('--issuer <old-url>', 'give each user the files that the same subject had at this earlier issuer')
@@ -95,7 +95,7 @@ async function confirm(terminal: Terminal, client: ApiClient, given: string, opt
     sayPlan(
       terminal,
       shown.removal,
-      `removing ${label(shown)} ${shown.source === 'key' ? 'revokes the key, and ' : ''}ends`,
+      `removing ${label(shown)} ${shown.source === 'key' && shown.status === 'active' ? 'revokes the key, and ' : ''}ends`,
     )
   await requireConsent(terminal, options, 'Remove them?')
   return shown?.id ?? given

@@ -94,6 +94,7 @@ export function handlePeople(operations: OperationRegistry, ports: Ports): void 
     const isKnown = roster.ids().has(id) || holdsAny(plan)
     if (!isKnown && keyNameOf(id) !== null) throw noSuchPerson()
     const { name } = roster.personOf(id)
+    if (!force) requireNoSuccessor(roster, id)
     await removals.commit(roster, id, { request, force, timeoutMs })
     const warnings = isKnown ? [] : [`no request of ${id} is known, so check the id; it is refused from now on`]
     await removals.clear(id).catch((error: unknown) => {
@@ -125,6 +126,18 @@ export function handlePeople(operations: OperationRegistry, ports: Ports): void 
     }
     return { id, readmitted: true as const, unconfirmed: await confirmEverywhere() }
   })
+}
+
+/** `key:NAME` is easily meant for the active key of that name, which would go on working. */
+function requireNoSuccessor(roster: Roster, id: string): void {
+  const isActive = (each: string): boolean => roster.keysOf(each).some(({ status }) => status === 'active')
+  if (keyNameOf(id) === null || isActive(id)) return
+  const successor = [...roster.ids()].find((each) => each.startsWith(`${id}#`) && isActive(each))
+  if (successor === undefined) return
+  throw new OperatingError(
+    'conflict',
+    `${id} is an earlier key, and the active key of that name is ${successor}; remove that id, or add --force to remove only the earlier key`,
+  )
 }
 
 /**

@@ -86,7 +86,13 @@ export const personRemove = defineOperation({
   method: 'DELETE',
   path: '/v1/people/{id}',
   input: () =>
-    z.strictObject({ id, force: z.boolean().optional().describe('Remove them even if no other admin is known.') }),
+    z.strictObject({
+      id,
+      force: z
+        .boolean()
+        .optional()
+        .describe('Remove them even if no other admin is known, or a newer key has their name.'),
+    }),
   output: () =>
     removal.extend({
       id: z.string(),
