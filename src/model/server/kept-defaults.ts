@@ -55,7 +55,7 @@ function withCommandDefaults({ entry, stored, state }: Replacement, facts: Clust
     ...(questions !== undefined && { questions }),
     ...isolated,
     ...packageOf({ entry, stored }, packaged, declined['package']),
-    ...(Object.keys(completed).length > 0 && { placement: completed }),
+    ...(Object.keys(completed).length > 0 && { placement: { ...completed, ...given } }),
     ...sandboxOf(entry, stored, facts),
   }
 }

@@ -123,6 +123,23 @@ it.each([
   expect([placement.where, where && placement.users]).toEqual([where, undefined])
 })
 
+it('never changes a key of the placement that an entry states, and gives the same result a second time', () => {
+  const choices = { where: { disk: 'nfs' }, replicas: 2, users: 'spread', exclusive: true, spread: 'zone' }
+  const placements = Object.entries(choices).reduce(
+    (all, [key, value]) => all.flatMap((each) => [each, { ...each, [key]: value }]),
+    [{}],
+  )
+  const facts = { authentication: true, node: 'n1' }
+  for (const base of [command, writing])
+    for (const state of [undefined, 'stateless', 'stateful'])
+      for (const placement of placements) {
+        const entry = { ...base, placement }
+        const stored = { ...entry, ...newServerDefaults(entry, state ?? 'unknown', facts).keys }
+        expect(stored.placement).toMatchObject(placement)
+        expect(withKeptDefaults({ entry, stored, state }, facts)).toEqual(stored)
+      }
+})
+
 it.each([
   [personal, {}, undefined, personal],
   [personal, {}, 'stateful', { ...personal, lostState: 'fail' }],
