@@ -112,7 +112,8 @@ function outsideVolume({ module, bytes, obstacle }: UnstoredCode, isOfUsers: boo
 function leftBehind(server: string, node: string, [first, ...more]: readonly LeftFiles[]): string | null {
   if (first === undefined) return null
   const { owner, directory, isHome, place = '.package/main' } = first
-  const also = more.length === 0 ? '' : `; the same holds for ${more.map((each) => each.directory).join(', ')}`
+  // The others may have another owner, or another place in a volume.
+  const also = more.length === 0 ? '' : `; "quorate server show ${server}" then names the next such directory`
   return `a user has files on ${node} that are not in their volume, in ${directory}; to keep them, unpack "quorate server volume export ${server} --user ${owner}", add them${isHome ? '' : ` under ${place}`}, run "tar -c . | quorate server volume import ${server} --user ${owner}", and delete the originals${also}`
 }
 

@@ -49,6 +49,14 @@ it("calls no user's files left behind while the update that puts them in volumes
   expect(await warningFor(after, left)).toContain('not in their volume')
 })
 
+it("gives one user's commands for no other user's files", async () => {
+  const policy = { isolation: 'principal', volume: { home: true, per: 'principal' } }
+  const left = ['k1', 'k2'].map((owner) => ({ owner, directory: `/data/${owner}`, isHome: true }))
+  const warning = await warningFor(policy, left)
+  expect(warning).toMatch(/in \/data\/k1; .* --user k1.*"quorate server show s" then names the next/)
+  expect(warning).not.toContain('k2')
+})
+
 it('calls no files beside the code left behind while the update that puts them in a volume runs', async () => {
   const before = { package: true, isolation: 'shared' }
   const after = { ...before, volume: { home: true } }
