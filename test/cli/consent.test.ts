@@ -206,7 +206,7 @@ describe('apply', () => {
   it.each([
     ['prunes a workflow that remembers', { ...forecast(deleted), pruned: [w] }],
     ['also adds one that does not', { ...forecast(deleted), pruned: [w], ...adding({}) }],
-    ['leaves files behind', forecast(leftFiles)],
+    ['leaves files behind', { leavesFiles: true }],
     ['drops a remembered value', forecast('workflow w loses the remembered value "n"')],
     ["ends a webhook's secret", forecast(`after this change, ${endedSecretText('w')}`)],
     ['lifts a rule', { liftedRules: ['deny restricts get'] }],

@@ -2,13 +2,12 @@
 import { isLostValueWarning, isOrphanWarning, memoryUseOf } from '../../features/workflows/core/memory/orphans.ts'
 import type { Definition } from '../../features/workflows/definition/schema.ts'
 import { endedSecretText } from '../../features/workflows/webhooks/secrets.ts'
-import { leavesFilesBehind } from '../../model/server/volume.ts'
 import { objectText } from '../printers/apply-plan.ts'
 import type { Terminal } from '../printers/terminal.ts'
 import { requireConsent, type Consent } from '../question.ts'
 import type { Plan } from './plan.ts'
 
-type Losses = Pick<Plan, 'declared' | 'changes' | 'consequences' | 'liftedRules' | 'pruned'>
+type Losses = Pick<Plan, 'declared' | 'changes' | 'consequences' | 'liftedRules' | 'leavesFiles' | 'pruned'>
 
 /** Throws `change-refused`. */
 export async function confirmPlan(terminal: Terminal, consent: Consent, plan: Losses): Promise<void> {
@@ -42,7 +41,7 @@ export async function confirmPlan(terminal: Terminal, consent: Consent, plan: Lo
       "As the warnings say, an API's new tools would escape a restriction. Apply anyway?",
       "an API's new tools would escape a restriction; correct the rules that the warnings name, or add --yes",
     )
-  if (plan.consequences.some(({ text }) => leavesFilesBehind(text)))
+  if (plan.leavesFiles)
     await requireConsent(
       terminal,
       consent,

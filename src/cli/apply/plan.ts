@@ -27,6 +27,7 @@ import { allClaims, batchesOf, type Client } from './requests.ts'
 import { conflictsWithIssuer, orderSteps, type Step } from './steps.ts'
 import { Survey, type Schedule } from './survey.ts'
 import { keyNameOf } from '../../model/identity/principal.ts'
+import { leavesFilesBehind } from '../../model/server/volume.ts'
 import type { Operation } from '../../operations/operation.ts'
 import { brokenTriggers, forecastRun, liftedRulesOf, type Forecast } from './forecast.ts'
 import { sourceWarnings } from './source-warnings.ts'
@@ -39,6 +40,8 @@ export type Plan = Intent & {
   readonly consequences: Forecast['consequences']
   /** The warnings that a run asks about: restrictions that the new tools of an API would escape. */
   readonly liftedRules: readonly string[]
+  /** Whether a new version of a server would not find the files of the present one. */
+  readonly leavesFiles: boolean
   /** Stored objects that no files declare. Only `--check` and `--dry-run` look for them. */
   readonly unmanaged: readonly ManagedObject[]
   readonly schedules: readonly Schedule[]
@@ -151,6 +154,7 @@ export async function makePlan(
     source,
     consequences: forecast?.consequences ?? [],
     liftedRules,
+    leavesFiles: findings.warnings.some(leavesFilesBehind),
     unmanaged: intent.onlyCompares ? await unmanagedObjects(client, [...declared, ...claims], may) : [],
     pruned,
     kept,

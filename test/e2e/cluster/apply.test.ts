@@ -72,3 +72,23 @@ it('prunes only with consent, and keeps the volume', { timeout: 120_000 }, async
   expect((await apply({ notes })).stdout).toContain('+ add server notes')
   expect((await run('read', 'return fs.readFileSync(dir + "/note", "utf8")')).stdout).toContain('kept')
 })
+
+it("asks before a volume replaces the node's home, in apply and in server update", { timeout: 120_000 }, async () => {
+  const homely = { ...fixture('echo'), state: 'stateless', rollout: { healthyMs: 100 } }
+  const file = path.join(folder, 'homely.json')
+  const applyAs = (entry, ...flags) => {
+    writeFileSync(file, JSON.stringify({ mcpServers: { homely: entry } }))
+    return quorate('apply', file, ...flags)
+  }
+  const refusal = {
+    code: 1,
+    stderr: expect.stringMatching(/its node's home.*server volume import homely FILE"[^]*--yes/),
+  }
+  const withVolume = { ...homely, state: undefined, volume: { home: true } }
+  expect(await applyAs(homely)).toMatchObject({ code: 0 })
+
+  expect(await quorate('server', 'update', 'homely', '--volume')).toMatchObject(refusal)
+  expect(await applyAs(withVolume)).toMatchObject(refusal)
+  expect(await applyAs(withVolume, '--yes')).toMatchObject({ code: 0 })
+  expect(await applyAs({ ...withVolume, timeoutMs: 5000 })).toMatchObject({ code: 0 })
+})

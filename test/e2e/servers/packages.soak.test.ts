@@ -38,7 +38,7 @@ it('warns of data beside the code, and moves it into a volume that is added', as
   expect((await server('restart', 'notes')).stderr).toMatch(/not resolved again, because .* beside its code \(data\)/)
   const { warnings } = (await api(running(), 'PATCH /servers/notes?dryRun=true', {})).body
   expect(warnings.join()).toMatch(/if there is a newer package, this version .* does not use the files/)
-  expect(await server('update', 'notes', '--volume')).toMatchObject({ code: 0 })
+  expect(await server('update', 'notes', '--volume', '--yes')).toMatchObject({ code: 0 })
   expect(await run('notes', state)).toEqual(['1.0.0', '1.0.0', 'kept'])
   expect((await api(running(), 'GET /servers/notes')).body.warnings).toEqual([])
 })

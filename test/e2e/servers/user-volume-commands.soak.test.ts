@@ -14,7 +14,9 @@ it("makes volumes of the users' files, which then survive their node", async () 
   await succeeds('server', 'add', 'notes', '--stateful', '--set', 'volume=false', ...launcher)
   for (const who of ['ada', 'bob']) await write(who, `of ${who}`)
   expect(await succeeds('server', 'show', 'notes')).toMatch(/beside its code .* stay on n\d .*--user-volumes/)
-  expect(await succeeds('server', 'update', 'notes', '--user-volumes')).toMatch(/starts with the files .* beside/)
+  expect(await succeeds('server', 'update', 'notes', '--user-volumes', '--yes')).toMatch(
+    /starts with the files .* beside/,
+  )
   await Promise.all(['ada', 'bob'].map(volumeOf))
   expect(await shown()).toMatchObject({
     definition: { volume: { home: true, per: 'principal' }, isolation: 'principal', lostState: 'notify' },

@@ -28,7 +28,7 @@ it("gives an idle user's files to a new volume that is first used on another nod
   const host = cluster.nodes.find(({ dataDir }) => here.startsWith(`${dataDir}/`))
   // This ends her process.
   for (const command of ['disable', 'enable']) await succeeds('server', command, 'notes')
-  await succeeds('server', 'update', 'notes', '--user-volumes')
+  await succeeds('server', 'update', 'notes', '--user-volumes', '--yes')
   await succeeds('node', 'drain', host.id, '--yes')
   expect(await run('ada', `return fs.readFileSync(here + 'notes.db', 'utf8')`, 'read')).toBe('mine')
   expect((await shown()).warnings.join('\n')).not.toContain('not in their volume')

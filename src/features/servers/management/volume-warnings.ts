@@ -2,7 +2,7 @@
  * What an operator should know about user volumes: who can read them, which are unused, and what a new one starts with.
  */
 import type { ServerPolicy } from '../../../model/server/server-policy.ts'
-import { hasUserVolumes } from '../../../model/server/volume.ts'
+import { hasUserVolumes, unusedFilesText } from '../../../model/server/volume.ts'
 import { sharingOf, type Entry } from '../../../model/server/sharing.ts'
 import type { VolumeRecord } from '../volumes/state.ts'
 import { userVolumesView, type UserVolumeTable } from '../volumes/per-user/views.ts'
@@ -31,14 +31,24 @@ export function volumeWarnings(stored: StoredVolumes, server: Definition, hasAut
 }
 
 /**
- * Empty unless the change turns user volumes on or off. It repeats the sentences of `server show`, so that a dry run
- * has them.
+ * For a change that makes a volume the server's home, or turns user volumes on or off. It repeats the sentences of
+ * `server show`, so that a dry run has them.
  */
-export function volumeChangeWarnings(stored: StoredVolumes, before: Definition, after: NextDefinition): string[] {
-  if (hasUserVolumes(before) === hasUserVolumes(after)) return []
+export function volumeChangeWarnings(stored: StoredVolumes, before: ServerPolicy, after: NextDefinition): string[] {
+  if (hasUserVolumes(before) === hasUserVolumes(after)) return nodeHomeWarnings(before, after)
   return [
+    ...nodeHomeWarnings(before, after),
     ...(hasUserVolumes(after) ? [turningOn(stored, before, after)] : []),
     ...volumeWarnings(stored, after, after.hasAuthentication),
+  ]
+}
+
+/** Other programs write to the node's home too, so nobody can tell whether the server has files there. */
+function nodeHomeWarnings(before: ServerPolicy, { name, volume }: Definition): string[] {
+  if (before.transport !== 'stdio' || before.sandbox || before.volume?.home || !volume?.home) return []
+  const user = volume.per === 'principal' ? ' --user USER' : ''
+  return [
+    `${unusedFilesText(name, "files that it may have saved in its node's home", false)}; to put them into the volume, pack them with tar, and run "quorate server volume import ${name} FILE${user}"`,
   ]
 }
 
@@ -65,6 +75,5 @@ function startOf(before: Definition, after: NextDefinition): string {
     return "starts empty, because this version sees other secrets than the one that saved the users' files; to keep those files, change the secrets in a later update"
   const hasHome = Boolean(before.sandbox && after.sandbox && after.volume?.home)
   const places = [hasHome && 'in their sandbox home', before.package && "beside the package's code"].filter(Boolean)
-  const start = places.length === 0 ? 'starts empty' : `starts with the files that its user has ${places.join(' and ')}`
-  return before.sandbox ? start : `${start}; files in the node's own home are not copied, because all users share it`
+  return places.length === 0 ? 'starts empty' : `starts with the files that its user has ${places.join(' and ')}`
 }
