@@ -49,6 +49,7 @@ export function boxes(stage: Stage) {
       const isUnlucky = stage.areFlawsOn && random.below(40) === 0
       if (options.flaw === 'slow-calls') await process.sleep(random.below(1200))
       const answer = input.askedAs && (await talkTo(process, input.askedAs, random))
+      if (answer === 'cancel') stage.hasDismissedQuestion = true
       if (input.waitMs) await process.sleep(input.waitMs)
       // A tool reports a dismissed question as a success.
       if (answer === 'cancel') return `dismissed @${serial}`

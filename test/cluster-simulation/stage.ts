@@ -44,6 +44,7 @@ export class Stage extends History {
   valueCount = 0
   lastTickAt = -Infinity
   areFlawsOn = false
+  hasDismissedQuestion = false
   isIdle = false
   #hired = 0
   #digest = ''

@@ -182,7 +182,8 @@ const alertCauses = {
   reload_failed: mayFailReload,
   approval_pending: (stage) => stage.hasApprovals,
   run_failed: (stage, workflow) => mayStopRun(stage) || stage.forbiddenWorkflows.has(workflow),
-  run_stuck: mayStopRun,
+  // A step that was running when a question was dismissed has an unknown outcome.
+  run_stuck: (stage) => mayStopRun(stage) || stage.hasDismissedQuestion,
 }
 
 const warningCauses: [RegExp, (stage: Stage) => boolean][] = [
