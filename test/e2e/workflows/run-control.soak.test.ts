@@ -59,7 +59,7 @@ describe('controlling runs', { timeout: 120_000 }, () => {
     write('${{ steps.create.output.nope }}')
     const [, id] = /run retry (\S+) --latest/.exec((await cli('workflow', 'run', file)).stderr)
     await api(node, 'PUT /v1/workflows/mend', write(1))
-    const retried = await cli('run', 'retry', id, '--latest', '--keep', 'notify')
+    const retried = await cli('run', 'retry', id, '--latest', '--keep', 'notify', '--yes')
     expect(retried.stderr).toContain('running again: create, harden, publish')
     expect((await waitForRun(node, id, 'succeeded')).version).toBe(2)
     expect(effectsOf(folder, id).slice(4)).toEqual(['create/round-1', 'harden/round-1', 'publish'])

@@ -24,7 +24,9 @@ const server = new FastMCP({
 server.addTool({ name: 'open', execute: async () => 'opened' })
 const app = server.getApp()
 app.get('/berths/:id', (c) => c.json({ id: c.req.param('id'), ...c.req.query() }))
-app.post('/berths', async (c: Context) => c.json({ ...(await c.req.json()), by: c.env.incoming.headers['x-by'] }, 201))
+app.post('/berths', async (c: Context) =>
+  c.json({ ...(await c.req.json<object>()), by: c.env.incoming.headers['x-by'] }, 201),
+)
 
 const cors: CorsOptions = { origin: ['https://desk.harbour.example'], credentials: true, maxAge: 60 }
 let port = await freePort()
