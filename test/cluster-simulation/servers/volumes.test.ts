@@ -3,6 +3,7 @@
  * meanwhile. `TEST_SEED=N` replays a seed.
  */
 import { expect, it, vi } from 'vitest'
+import { abandonedMs } from '../../../src/features/servers/volumes/session.ts'
 import { bySuite } from '../../suite.ts'
 import {
   adminKey,
@@ -62,17 +63,17 @@ async function withVolume(cluster, limits) {
     world.counts.starts += 1
     const { writer } = tables().volumes.get('s')
     const finished = []
-    let [writing, answerReadAt] = [0, 0]
+    let [writing, cancelled, answerReadAt] = [0, 0, 0]
     process.save = () => {
       files.write('at-exit', String(++lastWrite))
       const record = tables().volumes.get('s')
       // The node reads no answer once it has begun to stop the process.
       const endedAt = Math.min(cluster.time.elapsed, process.closedAt)
-      const isIdle = writing === 0 && endedAt > answerReadAt + 1 && process.node.state === 'running'
+      const isIdle = writing + cancelled === 0 && endedAt > answerReadAt + 1 && process.node.state === 'running'
       if (record.node === machine.id && record.writer === writer && isIdle)
         world.saved = { node: machine.id, number: lastWrite, process }
     }
-    async function append() {
+    async function append(_input, _params, request) {
       const seen = [...list, ++lastWrite]
       list.push(lastWrite)
       writing += 1
@@ -89,6 +90,11 @@ async function withVolume(cluster, limits) {
       // The node reads the answer a millisecond later, or when it thaws.
       answerReadAt = cluster.time.elapsed + 1
       process.node.later(1, () => (answerReadAt = Math.max(answerReadAt, cluster.time.elapsed)))
+      // A cancelled call gets no answer, so the node cannot know that it has ended, and counts it as running for a while.
+      if (request.isCancelled) {
+        cancelled += 1
+        process.node.later(abandonedMs, () => (cancelled -= 1))
+      }
       world.onAnswer?.(machine)
       return { content: [], structuredContent: { list: seen } }
     }
