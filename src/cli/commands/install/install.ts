@@ -83,6 +83,9 @@ async function install(terminal: Terminal, options: Options): Promise<ExitCode> 
   if (isForService && process.geteuid?.() !== 0)
     throw badUsage('this machine has the service, so run this command with sudo')
   checkPlace(installation)
+  const isCurrent = (): boolean => linkedVersion(installation) === archive.manifest.version
+  // The check of the archive takes seconds, in which an interrupted upgrade may finish.
+  const wasCurrent = isCurrent()
   if (options.finish !== true) {
     say(terminal, `checking the archive of Quorate ${archive.manifest.version}`)
     await checkArchive(archive)
@@ -90,8 +93,6 @@ async function install(terminal: Terminal, options: Options): Promise<ExitCode> 
 
   // This loads LevelDB and the node's checks, which the list of commands does not need.
   const { finishEarlierRun, installForService } = await import('./service-install.ts')
-  const isCurrent = (): boolean => linkedVersion(installation) === archive.manifest.version
-  const wasCurrent = isCurrent()
 
   await withLock(terminal, installation, async (lock) => {
     const job = { terminal, archive, installation, lock }
