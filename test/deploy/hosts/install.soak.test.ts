@@ -380,7 +380,10 @@ describe('on machines that npm has given 0.10.0', () => {
   it('refuses the running cluster, and changes nothing', async () => {
     await formCluster()
     await ada(0)('quorate kv put kept 1')
-    const machine = () => hosts[1].sh('ls /opt /etc/quorate*; cat /etc/quorate/cluster.yaml; systemctl cat quorate')
+    // The command takes its lock in /opt/quorate before it looks at the node.
+    const machine = () =>
+      hosts[1].sh(`find /opt -mindepth 2 ! -name .lock; readlink /usr/local/bin/quorate
+        ls /etc/quorate*; cat /etc/quorate/cluster.yaml; systemctl cat quorate`)
     const [before, pid] = [await machine(), await pidOn(1)]
     expect(await failureOf(ada(1)(`sudo ${install(first)}`))).toContain('Upgrade with all nodes stopped')
     expect([await machine(), await pidOn(1)]).toEqual([before, pid])
