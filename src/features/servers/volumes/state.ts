@@ -98,9 +98,10 @@ export const volumesState = defineModule({
       return tables.volumes.delete(name)
     },
   },
+  // `writer` stays, because the trust rule takes a change of it for a claim by another server.
   onRestore({ tables }) {
     for (const [name, record] of tables.volumes.entries())
-      tables.volumes.set(name, { ...record, node: null, writer: 0, problem: null })
+      tables.volumes.set(name, { ...record, node: null, problem: null })
   },
 })
 
