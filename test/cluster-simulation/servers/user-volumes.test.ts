@@ -380,6 +380,20 @@ describe('turning user volumes on', () => {
       expect(await notice()).toEqual(['new', expect.stringMatching(/Your volume started empty\.$/)])
     }))
 
+  it('does not tell a user that files were kept which an import has replaced', () =>
+    scenario({}, async ({ cluster, hire, update }) => {
+      const ada = await hire('ada')
+      const notice = async () => (await ada.send('add', { note: 'new' })).result.content.map(({ text }) => text)
+      await ada.add('old')
+      const { text } = await cluster.send(adminKey, 'GET /servers/s/volume?user=ada')
+      await ada.add('replaced')
+      await cluster.admin('PUT /servers/s/volume?user=ada', Buffer.from(text))
+      await cluster.time.sleep(3000)
+      expect(await notice()).toEqual(['old new', expect.stringMatching(/has imported files into your volume\.$/)])
+      await update({ env: { VERSION: '2' } })
+      expect(await notice()).toEqual(['old new new', expect.stringMatching(/Your files were kept\.$/)])
+    }))
+
   it.each([{}, { args: ['${QUORATE_VOLUME}/cache'] }])(
     'does not say that files were kept while the server looks elsewhere: %j',
     (entry) =>
@@ -602,36 +616,41 @@ describe("a volume is its user's own", () => {
   it.for([
     ['removes it', {}, 'olga', true],
     ['an admin removes it', {}, 'admin', true],
+    ['a backup is restored', {}, 'olga', true],
     ["it has seen an admin's secret", { env: { API_TOKEN: 'a-long-secret' } }, 'admin', false],
-  ])('lets an operator add a server again that has only their volume, or not: %s', ([, patch, remover, isAllowed]) =>
-    scenario({}, async ({ cluster, hire }) => {
-      const olga = await hire('olga', { roles: ['operator'] })
-      const otto = await hire('otto', { roles: ['operator'] })
-      const add = async ({ key }, volume = ofUsers) => {
-        const { status } = await cluster.send(key, 'POST /servers', { name: 't', ...plain, volume })
-        if (status < 300) await cluster.serverWhen('t', ({ isServing }) => isServing)
-        return status < 300 || status
-      }
-      const write = async ({ key }, note) =>
-        (await cluster.must(key, 'POST /tools/t__add/call', { arguments: { note } })).result.content[0].text
-      const remove = (key = olga.key) => cluster.must(key, 'DELETE /servers/t')
-      await add(olga)
-      await cluster.admin('PATCH /servers/t', patch)
-      await cluster.serverWhen('t', ({ updating }) => !updating)
-      await write(olga, 'mine')
-      await remove(remover === 'admin' ? adminKey : olga.key)
-      await cluster.time.sleep(5000)
-      expect(await add(otto)).toBe(403)
-      // A server without volumes neither gains nor loses the right to them.
-      await add(olga, false)
-      await remove()
-      expect(await add(olga)).toBe(isAllowed || 403)
-      if (!isAllowed) return
-      expect(await write(olga, 'again')).toBe('mine again')
-      await write(otto, 'his')
-      await remove(adminKey)
-      expect(await add(olga)).toBe(403)
-    }),
+    ['a backup is restored after a secret', { env: { API_TOKEN: 'a-long-secret' } }, 'admin', false],
+  ])(
+    'lets an operator add a server again that has only their volume, or not: %s',
+    ([what, patch, remover, isAllowed]) =>
+      scenario({}, async ({ cluster, hire }) => {
+        const olga = await hire('olga', { roles: ['operator'] })
+        const otto = await hire('otto', { roles: ['operator'] })
+        const add = async ({ key }, volume = ofUsers) => {
+          const { status } = await cluster.send(key, 'POST /servers', { name: 't', ...plain, volume })
+          if (status < 300) await cluster.serverWhen('t', ({ isServing }) => isServing)
+          return status < 300 || status
+        }
+        const write = async ({ key }, note) =>
+          (await cluster.must(key, 'POST /tools/t__add/call', { arguments: { note } })).result.content[0].text
+        const remove = (key = olga.key) => cluster.must(key, 'DELETE /servers/t')
+        await add(olga)
+        await cluster.admin('PATCH /servers/t', patch)
+        await cluster.serverWhen('t', ({ updating }) => !updating)
+        await write(olga, 'mine')
+        await remove(remover === 'admin' ? adminKey : olga.key)
+        await cluster.time.sleep(5000)
+        if (what.includes('restored')) await restoreBackup(cluster)
+        expect(await add(otto)).toBe(403)
+        // A server without volumes neither gains nor loses the right to them.
+        await add(olga, false)
+        await remove()
+        expect(await add(olga)).toBe(isAllowed || 403)
+        if (!isAllowed) return
+        expect(await write(olga, 'again')).toBe('mine again')
+        await write(otto, 'his')
+        await remove(adminKey)
+        expect(await add(olga)).toBe(403)
+      }),
   )
 
   it("does not take the volume of a revoked key for that of an operator's new key of the same name", () =>

@@ -185,10 +185,7 @@ async function drain(
 ): Promise<End> {
   if (node.isBusy) {
     const limit = `at most ${limitMs / 1000} s`
-    say(
-      terminal,
-      `node ${node.id} is draining: waiting ${limit} for calls in flight; a second signal stops it immediately`,
-    )
+    say(terminal, `node ${node.id} is draining: waiting ${limit} for calls in flight; a second signal cancels them`)
   }
   return Promise.race([node.drain().then((): End => ({ kind: 'asked' })), end.urgent])
 }

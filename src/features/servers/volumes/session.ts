@@ -48,6 +48,8 @@ const syncAfterMs = 500
 type OpenCall = {
   /** Set once its client has given up. It lets checkpoints be read again. */
   release: (() => void) | null
+  /** Resolves once `release` has been called. */
+  released?: Promise<void>
 }
 
 export class Session {
@@ -128,12 +130,22 @@ export class Session {
         answered()
         expired()
       })
+      const { promise, resolve } = Promise.withResolvers<void>()
+      call.released = promise
       call.release = () => {
         timer.cancel()
         leave()
+        resolve()
       }
     }
     return { abandoned, answered }
+  }
+
+  /** See `AttachedVolume.cancelledCallsEnded`. */
+  cancelledCallsEnded(): Promise<unknown> | null {
+    const waits = [...this.#openCalls].flatMap(({ released }) => released ?? [])
+    if (!this.isRunning || waits.length === 0 || waits.length < this.#openCalls.size) return null
+    return Promise.race([Promise.all(waits), this.#ended.promise])
   }
 
   #keepIfConsistent(): void {

@@ -163,6 +163,7 @@ export function noteOnFiles(server: FixedDefinition, binding: LostStateTracker, 
   if (hasUserVolumes(server)) {
     if (connection.volumeContent === 'out-of-reach')
       return "The server's definition has changed, so it may not find your earlier files. They are still in your volume; ask an admin."
+    if (connection.volumeContent === 'imported') return 'An admin has imported files into your volume.'
     if (connection.volumeContent !== 'empty') return 'Your files were kept.'
     const earlier =
       node === undefined ? '' : ` Any files that it saved for you without a volume were left on node ${node}.`
