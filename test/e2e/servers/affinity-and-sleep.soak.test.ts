@@ -33,20 +33,17 @@ beforeAll(async () => {
 afterAll(() => cluster?.stop())
 
 describe('the published memory server', () => {
-  it('gets one replica from server add, so that every read finds a write', async () => {
+  it('gets one process for a user from server add, so that every read finds a write', async () => {
     const added = await cli('server', 'add', 'single', '--', ...memory())
-    expect(added).toMatchObject({ code: 0, stderr: expect.stringContaining('one replica') })
-    expect(await serverWhen(n1, 'single', ({ status }) => status === 'ready')).toMatchObject({
-      desiredReplicas: 1,
-      warnings: [],
-    })
+    expect(added).toMatchObject({ code: 0, stderr: expect.stringContaining('each gets a process') })
+    expect(await serverWhen(n1, 'single', ({ status }) => status === 'ready')).toMatchObject({ warnings: [] })
     await call(n1, 'single__create_entities', note('kept'))
     for (const node of sixNodes()) expect(await readThrough(node, 'single')).toEqual(['kept'])
   })
 
   it('runs on every node with --replicas all, with a warning', async () => {
     const added = await cli('server', 'add', 'many', '--replicas', 'all', '--set', 'isolation=auto', '--', ...memory())
-    expect(added.stderr).not.toContain('one replica')
+    expect(added).toMatchObject({ code: 0, stderr: expect.not.stringContaining('each gets a process') })
     for (const node of cluster.nodes) await hostsOf(node, 'many', 3)
     expect((await cli('server', 'show', 'many')).stdout).toMatch(
       /^warning\t3 replicas .*create_entities.*--replicas 1/m,
