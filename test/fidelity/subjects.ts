@@ -4,8 +4,6 @@ export const subjectsOfScenarios: Readonly<Record<string, string>> = {
   'a paginated per-session listing': 'Other capabilities of the client',
   'concurrent server requests with equal ids to several clients': 'Questions of overlapping calls',
   'server requests during a call, and their responses': 'Other requests of the server',
-  'concurrent server requests answered out of order': 'Other requests of the server',
-  'progress on a server request, and a cancelled server request': 'Other requests of the server',
   'client tasks, from creation to result': 'Other requests of the server',
   'server messages outside a call': 'Other messages between calls',
   'notifications of the client': 'Notifications of the client',

@@ -63,9 +63,11 @@ export class ServerProcess extends PooledProcess {
     const ports = { ...options, send, listsChanged }
     const { hasOneProcessPerUser, hasOneConnection } = listings.sharing
     const isOfUser = hasOneProcessPerUser || owner.kind === 'credential'
-    const attribution = hasOneConnection
-      ? { questions: asksOnOneConnection(server) ? new SharedQuestions(options.clients) : undefined }
-      : { likely: new LikelyClient(options.clients, { knowsCapabilities: !isOfUser }) }
+    const hasOneCaller = !hasOneConnection || hasOneProcessPerUser
+    const attribution = {
+      questions: hasOneConnection && asksOnOneConnection(server) ? new SharedQuestions(options.clients) : undefined,
+      likely: hasOneCaller ? new LikelyClient(options.clients, { knowsCapabilities: !isOfUser }) : undefined,
+    }
     this.#audience =
       session === null ? new SharedSessions(ports, attribution) : new SingleSession(ports, session, isContinued)
     this.shared = this.#audience instanceof SharedSessions ? this.#audience : null
