@@ -696,7 +696,7 @@ describe('start', () => {
     const ended = run(['start', '--config', file()], { ...options, out })
     await waitFor('the start', () => out.stderr.includes('next:'))
     abort.abort()
-    const line = 'node n1 is draining: waiting at most 30 s for calls in flight; a second signal cancels them\n'
+    const line = 'node n1 is draining: waiting at most 30 s for calls in flight; a second signal stops it immediately\n'
     await waitFor('the drain', () => out.stderr.endsWith(line))
     expect(fake.stops()).toBe(0)
     insist.abort()

@@ -12,10 +12,9 @@ export type VolumeAccess = Readonly<Record<'home' | 'path' | 'package', boolean>
 
 /**
  * What a user's process finds in its volume. `empty`: nothing was stored, and there were no earlier files to start with.
- * `out-of-reach`: the files were stored by a definition that looked for them elsewhere. `imported`: an import or a
- * transfer has changed them since the last process.
+ * `out-of-reach`: the files were stored by a definition that looked for them elsewhere.
  */
-export type VolumeContent = 'empty' | 'imported' | 'kept' | 'out-of-reach'
+export type VolumeContent = 'empty' | 'kept' | 'out-of-reach'
 
 export function volumeAccessOf({ link, volume, package: code }: ConfiguredServer): VolumeAccess {
   if (link.kind === 'stdio' && link.env['HOME'] === volumeReference)

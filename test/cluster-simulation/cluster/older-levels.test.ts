@@ -115,7 +115,7 @@ it("does not say that a user's files from level 7 were kept while the server loo
     await cluster.must(key, 'POST /tools/notes__add/call', { arguments: { note: 'upgraded' } })
     expect(await noticeAfter({ volume: { home: null } })).toContain('may not find your earlier files')
     expect(await noticeAfter({ env: { VERSION: '2' } })).toContain('may not find your earlier files')
-    expect(await noticeAfter({ volume: { home: true } })).toContain('Your files were kept.')
+    expect(await noticeAfter({ volume: { home: true } })).toContain('stored in your volume.')
   }))
 
 it('keeps the unknown outcome of an attempt from level 8 when a later one fails', () =>

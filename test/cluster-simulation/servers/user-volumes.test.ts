@@ -120,7 +120,10 @@ describe('a volume follows its user', () => {
       first.kill()
       await cluster.time.sleep(8000)
       const { result } = await ada.send('add', { note: 'a2' })
-      expect(result.content.map(({ text }) => text)).toEqual(['a1 a2', expect.stringMatching(/files were kept\.$/)])
+      expect(result.content.map(({ text }) => text)).toEqual([
+        'a1 a2',
+        expect.stringMatching(/stored in your volume\.$/),
+      ])
       await first.start()
       await cluster.time.sleep(5000)
       expect([await ada.call('read'), await bob.call('read')]).toEqual(['a1 a2', 'b1'])
@@ -381,7 +384,7 @@ describe('turning user volumes on', () => {
     }))
 
   it('does not tell a user that files were kept which an import has replaced', () =>
-    scenario({}, async ({ cluster, hire, update }) => {
+    scenario({}, async ({ cluster, hire }) => {
       const ada = await hire('ada')
       const notice = async () => (await ada.send('add', { note: 'new' })).result.content.map(({ text }) => text)
       await ada.add('old')
@@ -389,9 +392,7 @@ describe('turning user volumes on', () => {
       await ada.add('replaced')
       await cluster.admin('PUT /servers/s/volume?user=ada', Buffer.from(text))
       await cluster.time.sleep(3000)
-      expect(await notice()).toEqual(['old new', expect.stringMatching(/has imported files into your volume\.$/)])
-      await update({ env: { VERSION: '2' } })
-      expect(await notice()).toEqual(['old new new', expect.stringMatching(/Your files were kept\.$/)])
+      expect(await notice()).toEqual(['old new', expect.stringMatching(/gone\. [^.]+ stored in your volume\.$/)])
     }))
 
   it.each([{}, { args: ['${QUORATE_VOLUME}/cache'] }])(
@@ -406,7 +407,7 @@ describe('turning user volumes on', () => {
         await ada.add('old')
         expect(await noticeAfter({ volume: { home: null } })).toContain('may not find your earlier files')
         expect(await noticeAfter({ env: { VERSION: '2' } })).toContain('may not find your earlier files')
-        expect(await noticeAfter({ volume: { home: true } })).toContain('Your files were kept.')
+        expect(await noticeAfter({ volume: { home: true } })).toContain('stored in your volume.')
       }),
   )
 

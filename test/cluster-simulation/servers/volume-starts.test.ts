@@ -23,7 +23,7 @@ function scenario(entry, play, options = {}) {
         read: () => files.read('notes') ?? '',
         hang: (_input, _params, request) => (seen.requests.push(request), new Promise(() => undefined)),
       }
-      return { tools, onStop: () => link.env.SAVES_AT_EXIT && files.write('notes', `${tools.read()} bye`) }
+      return { tools }
     },
   }
   return simulate({ scripts, ...options }, async (cluster) => {
@@ -79,38 +79,15 @@ describe.each([
       expect([seen.requests.map(({ isCancelled }) => isCancelled), seen.starts]).toEqual([[true], starts])
     }))
 
-  const stops = {
-    'an update': (cluster) => cluster.admin('PATCH /servers/s', { env: { VERSION: '2' } }),
-    'a restart': (cluster) => cluster.admin('POST /servers/s/restart', {}),
-    async 'a drain'(cluster, { id }) {
-      await cluster.admin(`POST /nodes/${id}/drain`, {})
-      await cluster.time.sleep(60_000)
-      await cluster.admin(`DELETE /nodes/${id}/drain`)
-    },
-    "the node's stop": (_cluster, machine) => machine.terminate(),
-  }
-
-  it.each(Object.keys(stops))('keeps what is saved at exit if %s follows a cancelled call', (stop) =>
-    scenario({ ...entry, env: { SAVES_AT_EXIT: '1' } }, async ({ cluster, call }) => {
-      await call('save', { text: 'mine' })
-      const { machine } = cluster.processesOf('s').find(({ files }) => files.read('notes') === 'mine')
-      expect(await call('hang', {}, { timeoutMs: 1000 })).toBe('outcome-unknown')
-      await stops[stop](cluster, machine)
-      await cluster.time.sleep(60_000)
-      expect(await call('read')).toMatch(/^mine bye/)
-    }),
-  )
-
-  it('discards the files of a process that crashes while its stop waits for a cancelled call', () =>
+  it('does not store a file that a cancelled call may still be writing when the server is stopped', () =>
     scenario(entry, async ({ cluster, call }) => {
       await call('save', { text: 'mine' })
-      const process = cluster.processesOf('s').find(({ files }) => files.read('notes') === 'mine')
-      await call('hang', {}, { timeoutMs: 1000 })
-      await stops['a restart'](cluster)
-      await cluster.time.sleep(abandonedMs / 2)
-      expect(process.isAlive).toBe(true)
-      process.files.write('notes', 'torn')
-      process.exit(1)
+      const { files } = cluster.processesOf('s').find((process) => process.files.read('notes') === 'mine')
+      const hanging = call('hang', {}, { timeoutMs: 1000 })
+      await cluster.time.sleep(500)
+      files.write('notes', 'torn')
+      await hanging
+      await cluster.admin('POST /servers/s/restart', {})
       await cluster.time.sleep(60_000)
       expect(await call('read')).toBe('mine')
     }))

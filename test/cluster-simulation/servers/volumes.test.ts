@@ -69,9 +69,7 @@ async function withVolume(cluster, limits) {
       const record = tables().volumes.get('s')
       // The node reads no answer once it has begun to stop the process.
       const endedAt = Math.min(cluster.time.elapsed, process.closedAt)
-      // A stop waits for cancelled calls. A server that exits by itself may have crashed in one.
-      const running = writing + (process.closedAt === Infinity ? cancelled : 0)
-      const isIdle = running === 0 && endedAt > answerReadAt + 1 && process.node.state === 'running'
+      const isIdle = writing + cancelled === 0 && endedAt > answerReadAt + 1 && process.node.state === 'running'
       if (record.node === machine.id && record.writer === writer && isIdle)
         world.saved = { node: machine.id, number: lastWrite, process }
     }

@@ -185,7 +185,10 @@ async function drain(
 ): Promise<End> {
   if (node.isBusy) {
     const limit = `at most ${limitMs / 1000} s`
-    say(terminal, `node ${node.id} is draining: waiting ${limit} for calls in flight; a second signal cancels them`)
+    say(
+      terminal,
+      `node ${node.id} is draining: waiting ${limit} for calls in flight; a second signal stops it immediately`,
+    )
   }
   return Promise.race([node.drain().then((): End => ({ kind: 'asked' })), end.urgent])
 }

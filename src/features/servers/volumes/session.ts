@@ -48,8 +48,6 @@ const syncAfterMs = 500
 type OpenCall = {
   /** Set once its client has given up. It lets checkpoints be read again. */
   release: (() => void) | null
-  /** Resolves once `release` has been called. */
-  released?: Promise<void>
 }
 
 export class Session {
@@ -130,22 +128,12 @@ export class Session {
         answered()
         expired()
       })
-      const { promise, resolve } = Promise.withResolvers<void>()
-      call.released = promise
       call.release = () => {
         timer.cancel()
         leave()
-        resolve()
       }
     }
     return { abandoned, answered }
-  }
-
-  /** See `AttachedVolume.cancelledCallsEnded`. */
-  cancelledCallsEnded(): Promise<unknown> | null {
-    const waits = [...this.#openCalls].flatMap(({ released }) => released ?? [])
-    if (!this.isRunning || waits.length === 0 || waits.length < this.#openCalls.size) return null
-    return Promise.race([Promise.all(waits), this.#ended.promise])
   }
 
   #keepIfConsistent(): void {
@@ -208,7 +196,10 @@ export class Session {
     return discardReason === null ? this.#storeLast() : this.#serially(() => this.#discard(discardReason))
   }
 
-  /** A process that ended in the middle of a call may have left a torn file. */
+  /**
+   * A process that ended in the middle of a call may have left a torn file. A stop does not wait out a cancelled call,
+   * because the call may outlast that wait, which would also use up the time to exit before the lease ends.
+   */
   async #discard(reason: string): Promise<Unstored | null> {
     const isClean = await this.copy
       .settle()

@@ -100,7 +100,6 @@ export class Volume {
         processReady: () => session.ready(),
         callSent: (tool) => (this.#isWriting(tool) ? session.callSent() : null),
         questionAsked: () => this.#questionAsked(),
-        cancelledCallsEnded: () => session.cancelledCallsEnded(),
         processEnded: () => session.end(),
         detach: () => this.#detach(session),
       }

@@ -163,8 +163,8 @@ export function noteOnFiles(server: FixedDefinition, binding: LostStateTracker, 
   if (hasUserVolumes(server)) {
     if (connection.volumeContent === 'out-of-reach')
       return "The server's definition has changed, so it may not find your earlier files. They are still in your volume; ask an admin."
-    if (connection.volumeContent === 'imported') return 'An admin has imported files into your volume.'
-    if (connection.volumeContent !== 'empty') return 'Your files were kept.'
+    // An import or a restore may have replaced them, so this does not say that they were kept.
+    if (connection.volumeContent !== 'empty') return 'The server has the files that are stored in your volume.'
     const earlier =
       node === undefined ? '' : ` Any files that it saved for you without a volume were left on node ${node}.`
     return `Your volume started empty.${earlier}`

@@ -48,11 +48,6 @@ export type AttachedVolume = {
    * promise, if there is one, because a checkpoint is being read.
    */
   questionAsked(): () => Promise<void> | null
-  /**
-   * What a stop must wait for, because the files of a process that ends during a writing call are discarded. Null unless
-   * there are such calls, and all of them are cancelled. It also resolves if the process ends.
-   */
-  cancelledCallsEnded(): Promise<unknown> | null
   /** Called before the calls in flight learn that the process is ending. */
   processEnded(): void
   /** Called once the process is gone. Never rejects. */
@@ -114,7 +109,6 @@ class VolumeLink implements Link {
   readonly #questions = new Map<unknown, ReturnType<AttachedVolume['questionAsked']>>()
   #volume: AttachedVolume | null = null
   #process: Link | null = null
-  #isClosing = false
   readonly #ended = new AbortController()
 
   constructor(server: ServerName, { attach, prepare }: VolumeSteps, links: LinkSource, events: LinkEvents) {
@@ -191,9 +185,6 @@ class VolumeLink implements Link {
   }
 
   async close(): Promise<void> {
-    this.#isClosing = true
-    const cancelledCalls = this.#volume?.cancelledCallsEnded()
-    if (cancelledCalls) await cancelledCalls
     this.#volume?.processEnded()
     if (this.#process === null) this.#endUnstarted('was stopped')
     else await this.#process.close()
@@ -208,7 +199,7 @@ class VolumeLink implements Link {
     this.#process = links.open({
       message: (text, requestId) => {
         if (this.#calls.size > 0) for (const message of readServerMessages(text)) this.#observe(message, volume)
-        if (!this.#isClosing) events.message(text, requestId)
+        events.message(text, requestId)
       },
       failed: (requestId, failure) => {
         this.#answered(requestId)

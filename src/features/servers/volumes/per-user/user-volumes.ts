@@ -98,8 +98,6 @@ export class UserVolumes {
     const { state, clock } = this.#options
     const [name, owner] = [userVolumeKey(server.name, account), { ...server, account }]
     const { entry, release } = this.#copies.hold(name)
-    const before = state.tables.volumes.get(name)
-    const isImported = before?.writer === 0 && before.node !== null
     let isSeeded = false
     const seed: Seed = async (directory) => (isSeeded = await seedOf(this.#options, owner)(directory))
     const attaching = entry.volume.then((volume) => volume.attach(server.volume, cancelled, seed))
@@ -120,7 +118,7 @@ export class UserVolumes {
     const { access } = server
     const { sequence = 0, writer = 0, access: earlier } = state.tables.volumes.get(name) ?? {}
     const isInReach = sequence === 0 || !earlier || !access || findsEarlierFiles(earlier, access)
-    const stored = isInReach ? (isImported ? 'imported' : 'kept') : 'out-of-reach'
+    const stored = isInReach ? 'kept' : 'out-of-reach'
     const detach = (): Promise<void> => {
       // The first report may have been lost, or the cluster may have been upgraded since.
       if (isInReach && access) this.#reportAccess(name, writer, access)
@@ -149,7 +147,6 @@ export class UserVolumes {
       processReady: ignore,
       callSent: () => null,
       questionAsked: () => () => null,
-      cancelledCallsEnded: () => null,
       processEnded: ignore,
       detach,
     }
