@@ -23,6 +23,24 @@ const oddErrors: readonly string[] = [
 
 const ids: readonly string[] = ['0', '-1', '"7"', '7', '""', '"é \\"\\\\ \\u0000"', '9007199254740991', '"{}"']
 
+/** A server can repeat the id of an open request only if each client has a session of its own there. */
+export const overlappingQuestions = (ids: 'equal' | 'distinct'): Scenario => ({
+  name: `concurrent server requests with ${ids} ids to several clients`,
+  perSessionUpstream: true,
+  async run(open) {
+    const clients = await Promise.all(Array.from({ length: 5 }, () => open()))
+    await Promise.all(
+      clients.map(async (client, at) => {
+        client.responder = () => `"result":{"action":"accept","content":{"i am":${at}.0}}`
+        const params = `{"message":"who?","requestedSchema":{"type":"object"},"of":${at}}`
+        const id = ids === 'equal' ? '1' : String(at)
+        const steps = [ask(id, 'elicitation/create', params), { say: log(`"${at}"`) }, heard]
+        await call(client, '1', steps, { with: token('1') })
+      }),
+    )
+  },
+})
+
 export const callScenarios: readonly Scenario[] = [
   {
     name: 'results of every kind',
@@ -143,21 +161,7 @@ export const callScenarios: readonly Scenario[] = [
       )
     },
   },
-  {
-    name: 'concurrent server requests with equal ids to several clients',
-    perSessionUpstream: true,
-    async run(open) {
-      const clients = await Promise.all(Array.from({ length: 5 }, () => open()))
-      await Promise.all(
-        clients.map(async (client, at) => {
-          client.responder = () => `"result":{"action":"accept","content":{"i am":${at}.0}}`
-          const params = `{"message":"who?","requestedSchema":{"type":"object"},"of":${at}}`
-          const steps = [ask('1', 'elicitation/create', params), { say: log(`"${at}"`) }, heard]
-          await call(client, '1', steps, { with: token('1') })
-        }),
-      )
-    },
-  },
+  overlappingQuestions('equal'),
   {
     name: 'cancellation by one of several clients with the same id',
     async run(open) {

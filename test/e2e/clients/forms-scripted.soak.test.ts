@@ -4,7 +4,7 @@
  */
 import { setTimeout as wait } from 'node:timers/promises'
 import { describe, it } from 'vitest'
-import { callScenarios } from '../../fidelity/call-scenarios.ts'
+import { callScenarios, overlappingQuestions } from '../../fidelity/call-scenarios.ts'
 import { differences } from '../../fidelity/compare.ts'
 import { useFormBed, users } from '../../fidelity/form-bed.ts'
 import { forms, isListed, type Form } from '../../fidelity/forms.ts'
@@ -53,7 +53,10 @@ async function compare(scenario: Scenario, form: Form, isKnown: boolean): Promis
 }
 
 describe.each(Object.entries(forms))('%s', (_name, form) => {
-  const scenarios = [...callScenarios, ...sessionScenarios].filter(({ overStreams }) => form.isUrl || !overStreams)
+  const needsOwnSession = ({ name }) => form.kinds.includes('shared URL') && name === overlappingQuestions('equal').name
+  const scenarios = [...callScenarios, ...sessionScenarios]
+    .filter(({ overStreams }) => form.isUrl || !overStreams)
+    .map((scenario) => (needsOwnSession(scenario) ? overlappingQuestions('distinct') : scenario))
   for (const scenario of scenarios)
     it.concurrent(`plays ${scenario.name}`, async ({ expect }) => {
       const isKnown = isListed(subjectsOfScenarios[scenario.name], form)
