@@ -18,6 +18,7 @@ import { checkEntry } from '../servers/registry/registration.ts'
 import type { Revision } from '../servers/registry/revisions.ts'
 import { versionStartedWith } from '../servers/registry/state/versions.ts'
 import { seesOtherSecrets } from '../servers/registry/trust-domain.ts'
+import { restoresOtherPackage } from '../servers/registry/package-changes.ts'
 import { changesCopyLater, mayStore, stillReaches } from '../servers/user-file-inventory/reach.ts'
 import { checkSections } from '../settings/checks.ts'
 import { namesUsedBy } from '../workflows/definition/uses.ts'
@@ -59,7 +60,10 @@ async function proposedServer(
 ): Promise<ServerFacts> {
   const { changes, registry } = ports
   const present = registry.entries.get(name)
-  if ('version' in change) return factsOf(ports, await changes.previewRollback(name, change, context))
+  if ('version' in change) {
+    const revision = await changes.previewRollback(name, change, context)
+    return factsOf(ports, revision, restoresOtherPackage(registry, revision))
+  }
   if ('patch' in change) {
     // A server of a node's file can be disabled too, although it takes no other patch.
     const { disabled } = change.patch
@@ -91,7 +95,7 @@ async function toolChangeOf(
   }
 }
 
-async function factsOf(ports: ConsequencePorts, revision: Revision): Promise<ServerFacts> {
+async function factsOf(ports: ConsequencePorts, revision: Revision, hasOtherPackage = false): Promise<ServerFacts> {
   const { registry } = ports
   const { entry, stored, written, server, isDisabled } = revision
   const toolChange = await toolChangeOf(ports, revision)
@@ -112,7 +116,10 @@ async function factsOf(ports: ConsequencePorts, revision: Revision): Promise<Ser
   })
   const before = withIdentity(checkEntry(entry.name, stored, registry).server, 'present')
   const hasOtherSecrets = seesOtherSecrets({ ...before, written: stored }, { ...server, written })
-  const after = withIdentity(server, hasOtherSecrets ? 'other' : 'present')
+  const after = {
+    ...withIdentity(server, hasOtherSecrets ? 'other' : 'present'),
+    ...(hasOtherPackage && { packageId: 'other' }),
+  }
   const keepsLogins = targetOf(before, true)?.key === targetOf(after, true)?.key
   return {
     ...facts,

@@ -105,8 +105,26 @@ it('restores the package and the data from a backup', async () => {
   await restored.stop()
 })
 
-it('leaves nothing of a removed server to the next one of its name', async () => {
+it('asks before a rollback to another package leaves files beside the code behind', async () => {
   await registry.resume()
+  publish('diary', '1.0.0')
+  const command = ['--', 'npx', '-y', 'diary']
+  expect(await server('add', 'diary', ...quick, ...withoutVolume, ...command)).toMatchObject({ code: 0 })
+  publish('diary', '2.0.0')
+  expect(await server('update', 'diary', ...command)).toMatchObject({ code: 0 })
+  expect(await server('update', 'diary', '--set', 'timeoutMs=50000')).toMatchObject({ code: 0 })
+  await run('diary', `fs.writeFileSync(here + 'data', 'live')`, { tool: 'write' })
+  expect(await server('rollback', 'diary', '2')).toMatchObject({ code: 0 })
+  expect(await server('rollback', 'diary', '1')).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining('does not use the files'),
+  })
+  expect(await run('diary', `return [version, fs.readFileSync(here + 'data', 'utf8')]`)).toEqual(['2.0.0', 'live'])
+  expect(await server('rollback', 'diary', '1', '--yes')).toMatchObject({ code: 0 })
+  expect(await run('diary', 'return version')).toBe('1.0.0')
+})
+
+it('leaves nothing of a removed server to the next one of its name', async () => {
   expect(await server('remove', 'notes')).toMatchObject({ code: 0 })
   // Its files are kept for `server restore`. The simulator tests their deletion after seven days.
   expect(await server('add', 'notes', ...access, '--', 'npx', '-y', 'notes')).toMatchObject({ code: 0 })

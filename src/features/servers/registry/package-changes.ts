@@ -37,6 +37,16 @@ export function isFloating({ link, package: settings }: ConfiguredServer): boole
   return typeof read !== 'string' && !hasExactVersions(read)
 }
 
+/**
+ * Whether a rollback returns to another install, which two equal entries can have. One that only ends an update returns
+ * to the version that has the files.
+ */
+export function restoresOtherPackage({ packages }: Registry, { entry, registration }: Revision): boolean {
+  const installOf = (reference?: PackageReference): string | undefined =>
+    reference && packages?.tables.resolutions.get(reference.request)?.package
+  return entry.update === undefined && installOf(entry.package) !== installOf(registration.package)
+}
+
 /** The reference of the server's next version. Throws if it names an upload that the cluster does not have. */
 export async function referenceFor(
   { packages, state }: Registry,
