@@ -91,7 +91,7 @@ export async function planCluster(options: PlanOptions): Promise<NodePlan[]> {
     const advertise = { peer: addressOf(port(node, told.peer)), raft: addressOf(port(node, told.raft)) }
     const config = {
       ...options.config,
-      cluster: { name: 'local', join: count === 1 ? [] : join, ...belongs },
+      cluster: { ...options.config?.['cluster'], name: 'local', join: count === 1 ? [] : join, ...belongs },
       node: { ...options.config?.['node'], id, dataDir: plan.dataDir, labels: options.labels?.[id] ?? {} },
       listen,
       ...(isFronted ? { advertise } : {}),

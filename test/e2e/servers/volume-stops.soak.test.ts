@@ -31,16 +31,18 @@ const stored = async (server, file) => {
   return spawnSync('tar', ['-xO', file], { input: Buffer.from(archive), encoding: 'utf8' }).stdout
 }
 
-it('stores nothing of a call that timed out until the server has finished it', async () => {
+it('stores nothing of a call that timed out while it counts as running', async () => {
   await read('notes', '')
   await call('notes__write', `fs.writeFileSync('a', 'old')`)
   const slow = `fs.writeFileSync('a', 'ha'); await new Promise((resolve) => (globalThis.go = resolve)); fs.writeFileSync('a', 'whole')`
   await expect(call('notes__write', slow, { timeoutMs: 1000 })).rejects.toThrow('outcome-unknown')
   expect(await call('notes__write', `return fs.readFileSync('a', 'utf8')`)).toEqual({ value: 'ha' })
-  await expect(call('notes__write', `fs.writeFileSync('b', '')`, { timeoutMs: 2000 })).rejects.toThrow('still writing')
+  const next = call('notes__write', `fs.writeFileSync('b', 'next')`)
+  await waitFor('the next write', () => read('notes', `return fs.existsSync('b')`))
   expect(await stored('notes', 'a')).toBe('old')
   await read('notes', 'go()')
-  await waitFor('the whole file', async () => (await stored('notes', 'a')) === 'whole', 30_000, 200)
+  await next
+  expect([await stored('notes', 'a'), await stored('notes', 'b')]).toEqual(['whole', 'next'])
 })
 
 it('keeps what a server saves before it exits by itself', async () => {
@@ -69,6 +71,7 @@ it.runIf(hasSandbox)(
       name: 'homely',
       ...scripted,
       sandbox: true,
+      isolation: 'auto',
       placement: { replicas: 1 },
       rollout: { healthyMs: 0 },
     })
