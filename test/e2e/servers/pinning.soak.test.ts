@@ -64,7 +64,7 @@ it('trusts the first listing', async () => {
 
 it('blocks new and changed tools on every path', async () => {
   define({ stable: 'Stays', send: 'Sends\u200B a copy', extra: 'New' })
-  await expect.poll(names, patiently).toEqual(['stable'])
+  await expect.poll(() => names(), patiently).toEqual(['stable'])
   const all = await connect(n2.mcpUrl)
   const others = [
     direct,
@@ -107,7 +107,7 @@ it('approves exactly the definition that was reviewed', async () => {
   await expect.poll(async () => JSON.stringify(await changes()), patiently).toContain('Swapped')
   expect((await api(n2, 'POST /servers/strict/pins', { ids: [reviewed] })).status).toBe(409)
   await cli('approve', 'strict', (await changes()).at(-1).id)
-  await expect.poll(names, patiently).toEqual(['stable', 'send'])
+  await expect.poll(() => names(), patiently).toEqual(['stable', 'send'])
   expect((await call(n2, 'strict__send')).status).toBe(200)
 })
 
@@ -116,7 +116,7 @@ it('checks what a server shows to a single session', async () => {
   const client = await connect(`${n2.mcpUrl}/strict`, { sampling: {} })
   await expect.poll(() => names(client), patiently).toEqual(['stable'])
   await expect(client.callTool({ name: 'send' })).rejects.toThrow('Unknown tool')
-  await expect.poll(summary, patiently).toEqual(['removed old', 'added sample', 'changed send'])
+  await expect.poll(() => summary(), patiently).toEqual(['removed old', 'added sample', 'changed send'])
   await cli('approve', 'strict', '--all')
   await expect.poll(() => names(client), patiently).toEqual(['stable', 'send', 'sample'])
   expect(await client.callTool({ name: 'sample' })).toEqual({ content: [] })
@@ -127,7 +127,7 @@ it('blocks a superseded definition after a restart, until the server is unpinned
   await n1.end()
   define({ stable: 'Stays', send: 'Sends' })
   await n1.restart()
-  await expect.poll(names, patiently).toEqual(['stable'])
+  await expect.poll(() => names(), patiently).toEqual(['stable'])
   await cli('unpin', 'strict')
-  await expect.poll(names, patiently).toEqual(['stable', 'send'])
+  await expect.poll(() => names(), patiently).toEqual(['stable', 'send'])
 })
