@@ -68,9 +68,10 @@ const update = (name: string, ...args: string[]) =>
   quorate('server', 'update', name, '--upload', path.join(scratch, name), ...args)
 const answer = (name: string) => run(name, '[version, part.version]')
 
+/** An update rightly warns that the user who has called gets a new process. */
 async function succeeds(command: ReturnType<typeof quorate>): Promise<void> {
   const { code, stderr } = await command
-  expect([code, stderr.includes('warning')], stderr).toEqual([0, false])
+  expect([code, /warning(?!: this change gives 1 user a new process)/.test(stderr)], stderr).toEqual([0, false])
 }
 
 async function failOver(name: string): Promise<void> {
