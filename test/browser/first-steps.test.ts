@@ -104,7 +104,9 @@ it('gives the command for the chosen client, and copies it', async () => {
 })
 
 it('shows why a server does not start, leads to its page, and keeps that version as failed', async () => {
-  await api('servers', 'POST', { name: 'mistyped', command: echo.command, args: ['/no/such/server.js'] })
+  // After three failures it would move, and a version that is just starting on another node stays unverified.
+  const placement = { where: { node: 'n1' } }
+  await api('servers', 'POST', { name: 'mistyped', command: echo.command, args: ['/no/such/server.js'], placement })
   const page = await visit('')
   await expectText(row(page, /is down/), 'Cannot find module')
   expect(
