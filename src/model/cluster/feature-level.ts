@@ -5,7 +5,7 @@
 import { OperatingError } from '../operating-error.ts'
 
 /** The highest feature level that this build supports. A level is frozen once a release has it. */
-export const supportedFeatureLevel = 13
+export const supportedFeatureLevel = 14
 
 /**
  * The level of the previous release. No node that supports less may connect, and no command is proposed below it
@@ -136,6 +136,9 @@ export const levelOf = {
   quickRollouts: 13,
   /** The removal of a server records the operator who may give their own volume to a new one. */
   userVolumeHeirs: 13,
+
+  /** A volume's record has the path at which a sandbox shows it, and `/tmp` is a folder of a home. */
+  volumePaths: 14,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */
