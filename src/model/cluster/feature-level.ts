@@ -139,6 +139,8 @@ export const levelOf = {
 
   /** A volume's record has the path at which a sandbox shows it, and `/tmp` is a folder of a home. */
   volumePaths: 14,
+  /** An install goes on when another node takes its job over, and the first one to succeed counts. */
+  parallelInstalls: 14,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

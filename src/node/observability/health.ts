@@ -17,6 +17,7 @@ import { volumesState } from '../../features/servers/volumes/state.ts'
 import { isMachineKey } from '../../model/identity/machine-key.ts'
 import { hasSharedVolume } from '../../model/server/volume.ts'
 import type { NodeId } from '../../model/ids.ts'
+import { interruptedInstalls } from '../../features/servers/packages/views.ts'
 import { keyringState } from '../../state/machine/keyring.ts'
 import type { Parts } from '../parts.ts'
 import { memberIds } from './history.ts'
@@ -49,6 +50,7 @@ export function healthFacts(
     fetchingVoters: parts.missingCopies.unconfirmedVoters(),
     leaderTolerance: autopilot?.failureTolerance ?? null,
     ...factsOfServers(servers, alerts, parts.clock.now()),
+    interruptedInstalls: interruptedInstalls(servers.registry),
     failingVolumes: failingVolumes(parts, servers),
     failingServers: failingServers(servers),
     alerts: alerts.filter((alert) => !isAboutLostData(parts, alert)),

@@ -2,7 +2,7 @@
 import path from 'node:path'
 import type { PackageAgent } from '../../features/servers/packages/agent.ts'
 import type { LocalMachine } from '../../features/servers/packages/machine.ts'
-import { ownsBlobGroup, packagesState } from '../../features/servers/registry/state/packages.ts'
+import { isOfOpenInstall, ownsBlobGroup, packagesState } from '../../features/servers/registry/state/packages.ts'
 import { handleUploads } from '../../features/servers/packages/upload/handlers.ts'
 import {
   readFilesBesideCode,
@@ -37,7 +37,7 @@ export function wirePackages(
   const changed = blobs.register({
     referenced: state.tables.blobs,
     ownsGroup: (group) => ownsBlobGroup(state.tables, group),
-    mayBeCommitted: () => false,
+    mayBeCommitted: (key) => isOfOpenInstall(state.tables, key),
     graceMs: 5000,
   })
   let loading: Promise<Loaded> | undefined
@@ -125,6 +125,10 @@ async function start(parts: PackageParts): Promise<Loaded> {
   })
   const generationOf = (id: string): number | undefined =>
     cluster.state.members().find((member) => member.node === id)?.generation
+  function reachesLeader(): boolean {
+    const leader = consensus.status().raft?.leader ?? null
+    return leader !== null && (leader === node || peers.reachable(leader))
+  }
   const agent = new PackageAgent({
     ...common,
     node,
@@ -134,7 +138,10 @@ async function start(parts: PackageParts): Promise<Loaded> {
     machine,
     isLeader,
     isMember: (id) => generationOf(id) !== undefined,
-    isAlive: (job) => peers.reachable(job.node as NodeId) && (generationOf(job.node) ?? Infinity) <= job.generation,
+    // To a node that is cut off, all others seem gone.
+    isAlive: (claim) =>
+      !reachesLeader() ||
+      (peers.reachable(claim.node as NodeId) && (generationOf(claim.node) ?? Infinity) <= claim.generation),
     isHost: (server) => upstreams.status(server as ServerName) !== undefined,
     random,
   })

@@ -74,8 +74,9 @@ export async function followInstall(
   if (!isAwaited()) return { server, failed: null }
   await withProgressLine(terminal, async (show) => {
     for (; isAwaited(); server = await client.call(serverShow, { name })) {
-      const { node, step, output } = server.install as InstallView
-      const line = step === null ? shown : oneLine(`  installing its package on ${node}: ${step}`)
+      const { node, step, output, attempts = 1 } = server.install as InstallView
+      const repeated = attempts > 1 ? ` (attempt ${attempts})` : ''
+      const line = step === null ? shown : oneLine(`  installing its package on ${node}${repeated}: ${step}`)
       if (line !== shown) {
         show('')
         say(terminal, (shown = line))

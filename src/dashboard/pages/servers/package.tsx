@@ -9,7 +9,7 @@ type InstallView = NonNullable<ServerDetail['install']>
 type PackageView = NonNullable<ServerDetail['package']>
 
 export function InstallNotice({ install }: { install: InstallView }): VNode {
-  const { status, node, step, startedAt, error, output } = install
+  const { status, node, step, startedAt, attempts = 1, error, output } = install
   const where = node === null ? '' : ` on ${node}`
   const headlines = {
     waiting: 'The package is waiting for a node to install it',
@@ -19,7 +19,11 @@ export function InstallNotice({ install }: { install: InstallView }): VNode {
   return (
     <Notice tone={status === 'failed' ? 'bad' : 'busy'}>
       {headlines[status]}
-      {startedAt !== null && <small class="block">Started {formatTime(startedAt)}</small>}
+      {startedAt !== null && (
+        <small class="block">
+          {attempts > 1 ? `Attempt ${attempts} started` : 'Started'} {formatTime(startedAt)}
+        </small>
+      )}
       {status !== 'failed' && error !== null && <small class="block">The last attempt failed: {error}</small>}
       {output.length > 0 && <Code value={output.join('\n')} />}
     </Notice>

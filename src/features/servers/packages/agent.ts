@@ -8,8 +8,8 @@
  * collects what no kept version names.
  *
  * Invariants:
- * - A request is answered once. Only the attempt that holds the claim can answer it, and only with blobs that are on a
- *   majority.
+ * - A request is answered once. Only an attempt with an open claim can answer it, and only with blobs that are on a
+ *   majority. A claim stays open when another node takes the job over, and the first success closes all of them.
  * - Nothing but a new request resolves a tag or range, and only an add, an update or a restart makes one.
  * - No process is given up for a package before its node has reported that package ready (placement/runner.ts).
  *
@@ -30,7 +30,8 @@ import { holdingIdsOf, lastFileRequest } from '../registry/core/package-status.t
 import { claimOf } from './core/claims.ts'
 import { garbageOf } from './core/retention.ts'
 import type { InstallOrder } from './install/install.ts'
-import type { Holding, Job, Outcome, packagesState } from '../registry/state/packages.ts'
+import { deliveryMs } from './install/install-blobs.ts'
+import { openClaimsOf, type Claim, type Holding, type Outcome, type packagesState } from '../registry/state/packages.ts'
 import { refreshOf, type Progress } from './views.ts'
 import { usesIn, wantsOf, type PackageUse, type Want } from './wants.ts'
 
@@ -44,7 +45,7 @@ export type AgentPorts = LoopPorts & {
   readonly changes: Pick<RegistryChanges, 'adoptPackage'>
   readonly isLeader: () => boolean
   readonly isMember: (node: string) => boolean
-  readonly isAlive: (job: Job) => boolean
+  readonly isAlive: (claim: Claim) => boolean
   readonly isHost: (server: string) => boolean
   readonly keptPackages: () => readonly PackageUse[]
   readonly machine: Machine
@@ -154,7 +155,8 @@ export class PackageAgent {
     const holdings = this.#holdings(wants)
     const tasks = new Map(wants.flatMap((want) => this.#tasksOf(want)).map((task) => [task.job, task]))
     for (const [job, { attempt, cancel }] of this.#running)
-      if (!tasks.has(job) || state.tables.jobs.get(job)?.attempt !== attempt) cancel.abort()
+      if (!tasks.has(job) || !openClaimsOf(state.tables.jobs.get(job)).some((claim) => claim.attempt === attempt))
+        cancel.abort()
     const due = [...tasks.values()].filter((task) => !this.#running.has(task.job) && this.#isDue(task, hasLasted))
     const garbage = isLeader()
       ? garbageOf(state.tables, { ...usesIn(registry, this.#ports.keptPackages()), isMember, isUnusedFor: hasLasted })
@@ -202,7 +204,7 @@ export class PackageAgent {
     const { node, state, machine, isHost, isAlive } = this.#ports
     const resolved = version.resolve()
     const record = state.tables.jobs.get(job)
-    if (record?.isRunning) this.#loop.trigger(watchMs)
+    if (openClaimsOf(record).length > 0) this.#loop.trigger(watchMs)
     const claim = claimOf(record, {
       node,
       retries,
@@ -218,7 +220,8 @@ export class PackageAgent {
     const { node, generation, state } = this.#ports
     const { job } = task
     const replaces = state.tables.jobs.get(job)?.attempt ?? null
-    const attempt = await state.propose('claim', { job, node, generation, replaces })
+    const command = state.supports('claimBeside') ? 'claimBeside' : 'claim'
+    const attempt = await state.propose(command, { job, node, generation, replaces })
     if (attempt === null || this.#isStopped) return
     const running: Running = { attempt, cancel: new AbortController(), progress: null }
     this.#running.set(job, running)
@@ -245,9 +248,10 @@ export class PackageAgent {
     if (outcome.kind === 'failed')
       log.warn('package-install-failed', { server: version.name, job, reason: outcome.error })
     else log.info('package-install-ended', { server: version.name, job, result: outcome.kind })
-    // A blob without a reference is kept for ten minutes. After that, the job is claimed and done again.
-    for (const endsAt = clock.monotonic() + 300_000; !signal.aborted && clock.monotonic() < endsAt;) {
-      if (await state.propose('finish', { job, attempt, outcome }).catch(() => null)) return
+    // If the result cannot be delivered, the job is claimed and done again.
+    for (const endsAt = clock.monotonic() + deliveryMs; !signal.aborted && clock.monotonic() < endsAt;) {
+      const command = state.supports('finishAny') ? 'finishAny' : 'finish'
+      if (await state.propose(command, { job, attempt, outcome }).catch(() => null)) return
       await pause(watchMs, { clock, signal })
     }
   }

@@ -19,6 +19,7 @@ import type { Registry } from '../registry/registry.ts'
 import type { Machine } from './agent.ts'
 import { isBase, type Archive, type Copy } from './copies.ts'
 import type { InstallOrder, InstallPorts } from './install/install.ts'
+import { installBlobs } from './install/install-blobs.ts'
 import type { ProcessPorts } from './install/workspace.ts'
 import { installerProgramOf } from './install/installer.ts'
 import { termsOf, type Part, type Terms } from './core/layout.ts'
@@ -109,7 +110,7 @@ export class LocalMachine implements Machine, PackageProvider {
     try {
       const { install } = this.#ports.disk
       const log = this.#ports.log.child(order.server instanceof OperatingError ? {} : { server: order.server.name })
-      const blobs = interruptible(this.#ports.blobs, order.signal)
+      const blobs = installBlobs(this.#ports.blobs, { clock: this.#ports.clock, signal: order.signal })
       const ports = { ...this.#ports, blobs, stopping: this.#stopping.signal, log: quieter(log) }
       const digest = order.server instanceof OperatingError ? undefined : order.server.package?.upload
       const upload = digest === undefined ? undefined : this.#uploadArchive(digest)
@@ -487,22 +488,6 @@ export class LocalMachine implements Machine, PackageProvider {
       cancel = unwatch
     })
     return { promise, cancel: () => cancel() }
-  }
-}
-
-/** A stopping node waits for its installs, which must not wait minutes for a slow peer. */
-function interruptible(blobs: InstallPorts['blobs'], signal: AbortSignal): InstallPorts['blobs'] {
-  const unlessAborted = <Value>(start: () => Promise<Value>): Promise<Value> =>
-    new Promise((resolve, reject) => {
-      signal.throwIfAborted()
-      signal.addEventListener('abort', () => reject(signal.reason), { once: true })
-      start().then(resolve, reject)
-    })
-  return {
-    write: (...args) => blobs.write(...args),
-    stream: (...args) => blobs.stream(...args),
-    read: (...args) => unlessAborted(() => blobs.read(...args)),
-    replicate: (...args) => unlessAborted(() => blobs.replicate(...args)),
   }
 }
 

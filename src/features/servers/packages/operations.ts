@@ -30,6 +30,7 @@ export const installView = z.lazy(() =>
     node: z.string().nullable().describe('The node that installs, or that failed to.'),
     step: z.enum(installSteps).nullable().describe('Null unless it is installing and its node has answered.'),
     startedAt: timestamp.nullable(),
+    attempts: z.int().optional().describe('How often a node has begun it. Absent in answers of 0.13.0.'),
     error: z.string().nullable().describe('Why the last attempt failed, and the way out.'),
     output: z.array(z.string()).describe("The installer's last lines, masked."),
   }),

@@ -8,7 +8,7 @@ import { versionKey } from '../registry/state/versions.ts'
 import type { PackageStatus } from '../registry/core/package-status.ts'
 import type { Terms } from './core/layout.ts'
 import type { InstallStep, InstallView, PackageView } from './operations.ts'
-import type { PackageTables, Refresh } from '../registry/state/packages.ts'
+import { attemptsOf, type PackageTables, type Refresh } from '../registry/state/packages.ts'
 
 export type Progress = { readonly step: InstallStep; readonly output: readonly string[] }
 
@@ -118,7 +118,7 @@ export async function showPackage(parts: PackageViewParts, entry: RegistryEntry 
   if (stale !== undefined) warnings.push(`${dependenciesPrefix}: ${stale}`)
   warnings.push(...onlyNodeOf(parts, entry.package))
   const shown = { package: packageViewOf(parts, running), warnings }
-  const key = refresh ? pendingRefresh(tables, refresh) : next && pendingJob(tables, next, next === entry.package)
+  const key = awaitedJob(tables, entry, next)
   if (!key || entry.disabled) return { ...shown, install: null, isInstalling: false }
   const job = tables.jobs.get(key)
   const isAbandoned = refresh === undefined && next !== entry.package
@@ -130,12 +130,33 @@ export async function showPackage(parts: PackageViewParts, entry: RegistryEntry 
     node: job?.node ?? null,
     step: progress?.step ?? null,
     startedAt: job?.startedAt ?? null,
+    attempts: job === undefined ? 0 : attemptsOf(job),
     error: job?.failure?.error ?? null,
     output: [...(progress?.output ?? job?.failure?.output ?? [])],
   }
   // The builds of other kinds, and automatic retries, hold up nothing.
   const isAwaited = !key.includes('/') && !job?.failure && (job !== undefined || hasCandidate(entry, parts))
   return { ...shown, install, isInstalling: isAwaited }
+}
+
+export type InterruptedInstall = { readonly server: string; readonly attempts: number; readonly node: string }
+
+/** The running installs that were begun again because a node stopped responding. `node` is the last such node. */
+export function interruptedInstalls({ entries, packages }: Registry): InterruptedInstall[] {
+  const tables = packages?.tables
+  if (tables === undefined || tables.jobs.size === 0) return []
+  return [...entries.values()].flatMap((entry) => {
+    const key = entry.package && !entry.disabled && awaitedJob(tables, entry, entry.package)
+    const job = key ? tables.jobs.get(key) : undefined
+    if (!job?.isRunning || job.interruptions === undefined) return []
+    return [{ server: entry.name, attempts: attemptsOf(job), node: job.interruptions.node }]
+  })
+}
+
+function awaitedJob(tables: PackageTables, entry: RegistryEntry, next: PackageStatus | undefined): string | null {
+  const refresh = refreshOf(tables, entry)
+  if (refresh !== undefined) return pendingRefresh(tables, refresh)
+  return next === undefined ? null : pendingJob(tables, next, next === entry.package)
 }
 
 /** `uv run` would download a missing Python on any node, so its user may not expect that the server cannot move. */

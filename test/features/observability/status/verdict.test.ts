@@ -40,6 +40,7 @@ function verdictOf(members: object = {}, changes: object = {}) {
     closed: null,
     servers: [],
     startingServers: [],
+    interruptedInstalls: [],
     failingVolumes: [],
     oldApiFailures: [],
     failingServers: [],

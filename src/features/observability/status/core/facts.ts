@@ -108,6 +108,8 @@ export type HealthFacts = {
   readonly servers: readonly ServerFacts[]
   /** The servers that take no calls yet, although nothing has failed. */
   readonly startingServers: readonly string[]
+  /** The running installs that were begun again, because `node` stopped responding. */
+  readonly interruptedInstalls: readonly { readonly server: string; readonly attempts: number; readonly node: string }[]
   /** The shared volumes that refuse writes. */
   readonly failingVolumes: readonly VolumeFacts[]
   /** The HTTP APIs whose last calls have failed, but so long ago that they may have recovered. */

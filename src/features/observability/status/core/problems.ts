@@ -215,6 +215,15 @@ export function serverProblems(facts: HealthFacts): Problem[] {
   })
 }
 
+/** Only a warning, because no request fails that would otherwise succeed. */
+export function installProblems({ interruptedInstalls }: HealthFacts): Problem[] {
+  return interruptedInstalls.map(({ server, attempts, node }) => {
+    const message = `The install of server ${server} has begun ${attempts} times, because ${node} stopped responding.`
+    const advice = `It goes on by itself. If ${node} was not restarted, check its load and its network. ${showServer(server)}`
+    return warning('server', server, { message, advice }, null)
+  })
+}
+
 export function volumeProblems(facts: HealthFacts): Problem[] {
   return facts.failingVolumes.map(({ server, isFull, reason }) => {
     const message = sentence(`server ${server} cannot store writes: ${reason}`)

@@ -16,6 +16,7 @@ import {
   checkProblems,
   closedProblems,
   failingCallProblems,
+  installProblems,
   linkProblems,
   memberProblems,
   nonMemberProblems,
@@ -48,6 +49,7 @@ export function healthVerdict(facts: HealthFacts): Verdict {
       ? [
           ...failingCallProblems(facts),
           ...serverProblems(facts),
+          ...installProblems(facts),
           ...volumeProblems(facts),
           ...apiProblems(facts),
           ...problemsOfAlerts(facts),

@@ -1,8 +1,9 @@
 /**
  * Decides how long a node waits before it claims a job, which is one install of a package. Every node that could run
- * the server applies these rules. If several claim the same job, the order of the log decides.
+ * the server applies these rules. If several claim the same job, the order of the log decides. A job is taken
+ * over only if none of the nodes that work on it responds, because each further attempt makes a busy cluster busier.
  */
-import type { Job } from '../../registry/state/packages.ts'
+import { openClaimsOf, type Claim, type Job } from '../../registry/state/packages.ts'
 import { doubledDelay } from '../../../../std/backoff.ts'
 
 export type Candidate = {
@@ -14,7 +15,7 @@ export type Candidate = {
   readonly retries: boolean
   readonly timeoutMs: number
   /** Whether the process that has claimed the job is still there. */
-  readonly isAlive: (job: Job) => boolean
+  readonly isAlive: (claim: Claim) => boolean
 }
 
 /** The node claims the job once it has seen `situation` for `afterMs`. */
@@ -27,9 +28,10 @@ export function claimOf(job: Job | undefined, candidate: Candidate): InstallTurn
   const turnMs = !hasInstaller ? withoutInstallerMs : isHost ? 0 : standbyMs
   if (job === undefined) return { situation: 'open', afterMs: turnMs }
   const { attempt, isRunning, failures } = job
+  if (openClaimsOf(job).some((claim) => claim.node !== node && isAlive(claim)))
+    return { situation: `${attempt} running`, afterMs: timeoutMs + overdueMs + turnMs }
   if (isRunning && job.node === node) return { situation: `${attempt} lost`, afterMs: 0 }
-  if (isRunning && !isAlive(job)) return { situation: `${attempt} gone`, afterMs: goneMs + turnMs }
-  if (isRunning) return { situation: `${attempt} running`, afterMs: timeoutMs + overdueMs + turnMs }
+  if (isRunning) return { situation: `${attempt} gone`, afterMs: goneMs + turnMs }
   if (!retries) return null
   // The cause may lie in the node that has failed, so the others go first.
   const lastMs = job.node === node ? 2 * standbyMs : 0
@@ -38,7 +40,7 @@ export function claimOf(job: Job | undefined, candidate: Candidate): InstallTurn
 
 const standbyMs = 750
 const withoutInstallerMs = 8000
-/** A link that only reconnects must not end an install. */
+/** A link that only reconnects must not cause a second install. */
 const goneMs = 3000
 const overdueMs = 60_000
 const retryMs = 5000

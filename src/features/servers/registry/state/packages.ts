@@ -52,17 +52,36 @@ export type Build = StoredBlob & {
   readonly directories: Readonly<Record<string, string>>
 }
 
-export type Job = {
+export type Claim = {
   readonly node: string
   readonly generation: number
-  /** The log index of the claim. Only this attempt may end the job. */
+  /** The log index of the claim. */
   readonly attempt: number
+}
+
+/** The latest claim of a job, and what has happened before it. */
+export type Job = Claim & {
   readonly startedAt: number
   readonly isRunning: boolean
   /** Stays during the next attempt. */
   readonly failure: JobFailure | null
   readonly failures: number
+  /** From level 14: earlier claims that were taken over, but may still succeed. A node has at most one claim. */
+  readonly replaced?: readonly Claim[]
+  /** From level 14: how many attempts were taken over before they had a result, and on which node the last one ran. */
+  readonly interruptions?: { readonly count: number; readonly node: string }
 }
+
+/** The claims that may still end the job. */
+export function openClaimsOf(job: Job | undefined): Claim[] {
+  if (job === undefined) return []
+  const { node, generation, attempt, isRunning, replaced = [] } = job
+  return isRunning ? [...replaced, { node, generation, attempt }] : [...replaced]
+}
+
+/** Below level 14, this leaves out the attempts that were taken over. */
+export const attemptsOf = ({ failures, interruptions, isRunning }: Job): number =>
+  failures + (interruptions?.count ?? 0) + Number(isRunning)
 
 export type JobFailure = { readonly node: string; readonly error: string; readonly output: readonly string[] }
 
@@ -92,6 +111,7 @@ type SentUpload = Upload & Fingerprint & { readonly by: string }
 type StoredUpload = Fingerprint & { readonly bytes: number; readonly at: number; readonly by?: readonly string[] }
 
 const uploadersMax = 64
+const replacedMax = 8
 
 const specs = {
   /** By request. */
@@ -112,7 +132,7 @@ const specs = {
 
 export type PackageTables = ReadonlyTables<typeof specs>
 
-type Attempt = { readonly job: string; readonly attempt: number }
+type AttemptResult = { readonly job: string; readonly attempt: number; readonly outcome: Outcome }
 type InstallJobClaim = Pick<Job, 'node' | 'generation'> & { readonly job: string; readonly replaces: number | null }
 
 export type Outcome =
@@ -132,7 +152,11 @@ export const packagesState = defineModule({
   name: 'packages',
   level: 4,
   tables: specs,
-  commandLevels: { addUploadBy: levelOf.uploaders },
+  commandLevels: {
+    addUploadBy: levelOf.uploaders,
+    claimBeside: levelOf.parallelInstalls,
+    finishAny: levelOf.parallelInstalls,
+  },
   commands: {
     /**
      * `replaces` is the attempt that the node has seen. Returns its own, or null if the job is done or another node was
@@ -146,7 +170,7 @@ export const packagesState = defineModule({
       return index
     },
     /** May be repeated after an unknown outcome. */
-    finish({ tables, index }, { job, attempt, outcome }: Attempt & { readonly outcome: Outcome }): 'done' | 'fenced' {
+    finish({ tables, index }, { job, attempt, outcome }: AttemptResult): 'done' | 'fenced' {
       const record = tables.jobs.get(job)
       if (record?.attempt !== attempt || !record.isRunning) return 'fenced'
       if (outcome.kind === 'failed') {
@@ -156,6 +180,53 @@ export const packagesState = defineModule({
       }
       tables.jobs.delete(job)
       return succeed(tables, { job, index }, outcome) ? 'done' : 'fenced'
+    },
+    /** Like `claim`, but the attempts of other nodes may still succeed. */
+    claimBeside({ tables, index, time }, { job, node, generation, replaces }: InstallJobClaim): number | null {
+      const before = tables.jobs.get(job)
+      if ((before?.attempt ?? null) !== replaces || !isOpen(tables, job)) return null
+      tables.jobs.set(job, {
+        failure: null,
+        failures: 0,
+        ...before,
+        node,
+        generation,
+        attempt: index,
+        startedAt: time,
+        isRunning: true,
+        replaced: openClaimsOf(before)
+          .filter((claim) => claim.node !== node)
+          .slice(-replacedMax),
+        ...(before?.isRunning && {
+          interruptions: { count: (before.interruptions?.count ?? 0) + 1, node: before.node },
+        }),
+      })
+      return index
+    },
+    /** Like `finish`, for any open claim. The first success deletes the job, which fences all other claims. */
+    finishAny({ tables, index }, { job, attempt, outcome }: AttemptResult): 'done' | 'fenced' {
+      const record = tables.jobs.get(job)
+      if (record === undefined || !openClaimsOf(record).some((claim) => claim.attempt === attempt)) return 'fenced'
+      if (outcome.kind !== 'failed') {
+        tables.jobs.delete(job)
+        return succeed(tables, { job, index }, outcome) ? 'done' : 'fenced'
+      }
+      const replaced = (record.replaced ?? []).filter((claim) => claim.attempt !== attempt)
+      // An attempt that was taken over may have failed of the same cause, so only the latest one speaks for the job.
+      if (record.attempt !== attempt) {
+        tables.jobs.set(job, { ...record, replaced })
+        return 'done'
+      }
+      // The user is told that a refresh has failed, so no late result may still change the server.
+      const isFinal = tables.refreshes.values().some(({ id }) => id === job)
+      tables.jobs.set(job, {
+        ...record,
+        isRunning: false,
+        failure: { node: record.node, error: outcome.error, output: outcome.output },
+        failures: record.failures + 1,
+        replaced: isFinal ? [] : replaced,
+      })
+      return 'done'
     },
     /** Forgets the attempts of these jobs, so that they begin again at once. */
     retry({ tables }, jobs: readonly string[]): null {
@@ -254,4 +325,12 @@ export const uploadKey = (digest: string): BlobKey => uploadPrefix + digest
 export function ownsBlobGroup({ packages, jobs }: PackageTables, group: string): boolean {
   const id = /^package-(.+)$/.exec(group)?.[1]
   return id !== undefined && (`${group}/` === uploadPrefix || packages.has(id) || jobs.has(id))
+}
+
+/** Whether an attempt that may have stored this blob can still succeed. Its node may have been away for long. */
+export function isOfOpenInstall({ jobs }: PackageTables, key: BlobKey): boolean {
+  const id = /^package-([^/]+)\//.exec(key)?.[1]
+  if (id === undefined) return false
+  const builds = jobs.entries({ prefix: `${id}/` }).map(([, job]) => job)
+  return [jobs.get(id), ...builds].some((job) => openClaimsOf(job).length > 0)
 }
