@@ -20,6 +20,7 @@ import { startBank, writeLevel9, writeLevel9Commands } from '../test/fixtures/re
 import { writeCreatedCluster } from '../test/fixtures/releases/level-10.ts'
 import { writeInstallation } from '../test/fixtures/releases/level-11.ts'
 import { readLevel12, writeLevel12, writeRestoredDirectory } from '../test/fixtures/releases/level-12.ts'
+import { writeAnonymousDirectory, writeHeldDirectory, writeLevel13 } from '../test/fixtures/releases/level-13.ts'
 import { packDirectory } from '../test/fixtures/releases/read.ts'
 import { waitFor } from '../test/wait.ts'
 import { inlineServer } from './lib/inline-server.ts'
@@ -123,6 +124,7 @@ try {
   const level12 = await writeLevel12(node, registry, (name, files) =>
     upload(name, files, undefined, '--install', '--no-wait'),
   )
+  const level13 = await writeLevel13(node, (name, files, ...flags) => upload(name, files, undefined, ...flags))
   // The snapshot holds the state up to here, and the log holds the rest.
   for (let n = 0; n < 100; n += 1) await api(`PUT /kv/key/${n}`, { n, text: 'größe 😀' })
   await waitFor('a snapshot', async () => (await readFile(node.logFile, 'utf8')).includes('snapshot-saved'))
@@ -175,19 +177,25 @@ try {
     level8,
     level9: { ...level9, memories },
     level12: { ...level12, stored: await readLevel12(release, node.dataDir) },
+    level13,
   }
   await writeFile(path.join(target, 'data-directory.json.gz'), gzipSync(JSON.stringify({ ...stored, ...reported })))
   await writeFile(path.join(target, 'logins.json'), await signInFile(cli))
   await writeFile(path.join(target, 'connected.json'), await connectFile(cli))
-  await writeFile(
-    path.join(target, 'created-cluster.json.gz'),
-    gzipSync(JSON.stringify(await writeCreatedCluster(release))),
-  )
-  await writeFile(path.join(target, 'installation.json.gz'), gzipSync(JSON.stringify(await writeInstallation(release))))
-  await writeFile(
-    path.join(target, 'restored-directory.json.gz'),
-    gzipSync(JSON.stringify(await writeRestoredDirectory(release))),
-  )
+  const packed = {
+    'created-cluster': writeCreatedCluster,
+    installation: writeInstallation,
+    'restored-directory': writeRestoredDirectory,
+    'anonymous-directory': writeAnonymousDirectory,
+  }
+  for (const [name, write] of Object.entries(packed))
+    await writeFile(path.join(target, `${name}.json.gz`), gzipSync(JSON.stringify(await write(release))))
+  // No later release can be held at level 12.
+  if (lastRelease.featureLevel === 13)
+    await writeFile(
+      path.join(target, 'held-directory.json.gz'),
+      gzipSync(JSON.stringify(await writeHeldDirectory(release))),
+    )
   console.log(Object.keys(stored.files).join('\n'))
 } catch (error) {
   await rm(target, { recursive: true })

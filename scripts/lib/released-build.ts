@@ -21,6 +21,7 @@ export const releases = [
   { commit: 'c79b8f28', version: '0.10.0', featureLevel: 10 },
   { commit: '42401daa', version: '0.11.0', featureLevel: 11 },
   { commit: '8114fcc75', version: '0.12.0', featureLevel: 12 },
+  { commit: '1c7bf82cc', version: '0.13.0', featureLevel: 13 },
 ] as const
 
 export const [firstRelease, secondRelease, thirdRelease] = releases

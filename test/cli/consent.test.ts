@@ -29,7 +29,7 @@ const excused = {
   'it replaces or ends only what it names': `server restart, server free-names, server logout, server unpin,
     server volume import, workflow webhook, run terminate, run cancel, run delete, token revoke, kv put, kv delete, logout,
     group apply, group delete, key update, key rotate, grant revoke, credential set, credential delete, session close,
-    session unmount`,
+    session unmount, key revoke`,
   'its effect is what the user asks for': `tool call, query, run rerun, run approve, run reject, run signal,
     approval approve, approval reject`,
   'it can be undone for 7 days': 'server remove',
@@ -91,18 +91,6 @@ const asking = {
     preview: '',
     loss: [{}, ''],
     harmless: [],
-  },
-  'key revoke': {
-    line: 'ada --force',
-    preview: 'GET /v1/keys/ada/holdings',
-    change: 'DELETE /v1/keys/ada',
-    loss: [held('volumes'), '1 thing'],
-    harmless: [
-      ...['sessions', 'accounts', 'files', 'webhooks', 'invitations', 'grants', 'runs'].map(held),
-      { ...held('runs'), deletes: [] },
-      { ...held('runs'), leaves: held('schedules').deletes },
-      { ...held('sessions'), made: held('volumes').deletes },
-    ],
   },
   'person remove': {
     line: 'ada',
@@ -178,6 +166,18 @@ describe.each(Object.entries(asking))('%s', (name, { line, change, preview = cha
       expect(await run(body)).toMatchObject({ isSent: true })
     })
 })
+
+it.each(['sessions', 'accounts', 'files', 'webhooks', 'invitations', 'grants', 'runs'])(
+  'lets a script revoke a key with %s at once',
+  async (kind) => {
+    const node = new FakeNode()
+    onTestFinished(() => node.close())
+    node.answers.set('GET /v1/keys/ada/holdings', { body: held(kind) })
+    node.answers.set('DELETE /v1/keys/ada', { body: { name: 'ada', revoked: true, unconfirmed: [] } })
+    const { code, stderr } = await runAgainst(await node.open(), ['key', 'revoke', 'ada'], typing(undefined))
+    expect([code, stderr]).toEqual([0, expect.stringContaining('revoked key ada')])
+  },
+)
 
 describe('apply', () => {
   const w = { kind: 'workflow', name: 'w' }

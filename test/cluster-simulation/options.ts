@@ -57,7 +57,7 @@ export const stopsFirst = ({ exclusive, volume, userVolumes, device }): boolean 
 export const hasOneProcess = ({ isolation, volume, credential }): boolean =>
   (isolation === 'shared' || Boolean(volume)) && credential !== 'personal'
 
-/** Whether the callers without a process of their session have one for each credential, from feature level 13. */
+/** Whether the callers without a process of their session have one for each credential. */
 export const separatesCredentials = ({ transport, isolation, volume, credential }): boolean =>
   transport === 'stdio' && isolation === 'auto' && !volume && credential !== 'personal'
 

@@ -3,16 +3,14 @@ import { entryFrom } from '../../src/cli/commands/servers/server-entry.ts'
 import { parseServerEntry } from '../../src/config/server-entry.ts'
 import { entryOf, fieldsOf } from '../../src/dashboard/core/server-entry.ts'
 import { hasSameCode } from '../../src/features/security/trust/core/server-rule.ts'
-import { levelNeededBy } from '../../src/model/server/key-levels.ts'
 import { toPolicy } from '../../src/model/server/server-policy.ts'
 
 const entry = { command: 'desk', listen: { port: 8000 } }
 
-it('gives a command that listens a sandbox and the default path, and needs level 13', () => {
+it('gives a command that listens a sandbox and the default path', () => {
   const { server, written } = parseServerEntry('desk', entry)
   expect(server).toMatchObject({ listen: { port: 8000, path: '/mcp' }, sandbox: { network: 'proxy' } })
   expect(written).toEqual({ ...entry, sandbox: true })
-  expect(levelNeededBy(server)).toEqual({ level: 13, keys: ['listen'] })
 })
 
 it('adds nothing to the stored policy of another command', () => {

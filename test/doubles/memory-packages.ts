@@ -50,7 +50,7 @@ export function memoryPackages(system: MemoryFileSystem, access: Access, { regis
     partsToSeed: () => [undefined],
     leftCopies: async () => [],
     filesLostBy: async () => ({ files: [] }),
-    limitThatStores: async () => null,
+    storesAllFiles: async () => false,
     runtimeOf: async () => ({ kind: kindOf(), program: '/usr/bin/node' }),
 
     /** The file `needs` of an upload names its dependencies, as the first argument of npx would. */

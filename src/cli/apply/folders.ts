@@ -122,11 +122,6 @@ async function withDigest(
   say(run.terminal, `server ${declaration.name}: uploading ${changedFolder}`)
   const sent = await uploadScanned(run, scanned)
   for (const warning of sent.warnings) findings.warn(declaration.locate(warning))
-  if (!sent.hasFingerprint)
-    throw new OperatingError(
-      'upgrade-required',
-      declaration.locate('package.upload: a folder needs feature level 13; upgrade every node, or give a digest'),
-    )
   return { ...withUpload(sent.keys.upload), changedFolder }
 }
 

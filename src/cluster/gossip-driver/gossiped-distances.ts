@@ -52,11 +52,7 @@ export class GossipedDistances implements Distances {
     const { self, gossip, clock } = this.#options
     const link = this.#links.get(peer) ?? new LinkDistance()
     this.#links.set(peer, link)
-    const delayOf = (node: NodeId): number => {
-      const { gauges } = gossip.published(node)
-      // Up to 0.9.0, a node reports only its longest delay.
-      return gauges.get('loopDelayMedianMs') ?? gauges.get('loopDelayMs') ?? 0
-    }
+    const delayOf = (node: NodeId): number => gossip.published(node).gauges.get('loopDelayMedianMs') ?? 0
     link.record({ atMs: clock.monotonic(), roundTripMs, loopDelayMs: delayOf(self) + delayOf(peer) })
     if (link.ms === undefined) return
     const before = this.#published.get(peer)

@@ -5,7 +5,7 @@
 import type { CostBudget } from '../budget.ts'
 
 /** The feature levels that added to the syntax of expressions and workflows. New syntax takes the newest. */
-export type SyntaxLevel = 2 | 3 | 7 | 8 | 9 | 13
+export type SyntaxLevel = 2 | 3 | 7 | 8 | 9 | 13 | 14
 
 export type CelFunction = {
   /** The feature level of the first release that had this overload. Above 3, only workflows may call it. */

@@ -104,7 +104,7 @@ export type LocalServers = {
 }
 
 /** What the node's other features give to its servers. */
-export type ServerFeatures = Required<Omit<Providers, 'units' | 'sandboxHost' | 'processes' | 'featureLevel'>> & {
+export type ServerFeatures = Required<Omit<Providers, 'units' | 'sandboxHost' | 'processes'>> & {
   readonly documents: RegistryDocuments
 }
 
@@ -194,7 +194,6 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
       units,
       sandboxHost,
       processes,
-      featureLevel: () => registry.state.featureLevel,
     }),
     notifySession: (session, notification) => notificationQueues.put(session, notification),
     onStatus(server, status) {

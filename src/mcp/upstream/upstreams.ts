@@ -58,10 +58,7 @@ export type Launch = ConnectionCredentials &
   }
 
 /** What the connections need from the node's features. */
-export type ConnectionProviders = Pick<
-  ServerOptions,
-  'toolPins' | 'notifyStream' | 'processes' | 'featureLevel' | 'rights'
-> &
+export type ConnectionProviders = Pick<ServerOptions, 'toolPins' | 'notifyStream' | 'processes' | 'rights'> &
   RootsProviders & { readonly accounts?: Accounts }
 
 /** Where the connections get their settings, and report to. */
@@ -111,7 +108,7 @@ export class Upstreams {
   connect(launch: Launch, { stderr, ...owner }: ConnectionOwner, providers: ConnectionProviders): Connections {
     const { node, log, clock, random, version } = this.#options
     const { server, lookup, links, apiLinks, volume, confine, locate } = launch
-    const { accounts, toolPins, notifyStream, processes, featureLevel, rights } = providers
+    const { accounts, toolPins, notifyStream, processes, rights } = providers
     const { clients, serverRequests } = this
     const limits = this.#limitsOf(server.link.kind === 'in-process', owner.latest)
     const common = {
@@ -147,7 +144,6 @@ export class Upstreams {
       toolPins,
       notifyStream,
       processes,
-      featureLevel,
       rights,
       roots: rootsFor(server, providers),
       server,

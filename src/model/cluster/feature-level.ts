@@ -11,7 +11,7 @@ export const supportedFeatureLevel = 14
  * The level of the previous release. No node that supports less may connect, and no command is proposed below it
  * (state/level-gate.ts). So features never check for this level or a lower one.
  */
-export const lowestFeatureLevel = 12
+export const lowestFeatureLevel = 13
 
 /** The steps by which a cluster below `lowestFeatureLevel` gets to this release. */
 export const stopAllSteps = 'save a backup, stop all nodes, install the new release on each, and start them'
@@ -119,23 +119,6 @@ export const levelOf = {
   questions: 12,
   /** A schedule or webhook records that a restore has paused it. */
   restorePauses: 12,
-
-  /** Under `isolation: auto`, the callers without a process of their session get one for each credential. */
-  separateUsers: 13,
-  /** A checkpoint holds placeholders for a package's files, so the size of code no longer keeps it out of a volume. */
-  codeOutsideCheckpoints: 13,
-  /** Without authentication, the one user gets a user's volume. */
-  anonymousVolumes: 13,
-  /** `key revoke` leaves the user's volumes, until `person remove`. */
-  volumesOutliveKeys: 13,
-  /** An update records why the version that it replaces has never started. */
-  startFailures: 13,
-  /** An upload's record has its fingerprint, and an entry remembers the paths that its upload includes. */
-  uploadedFolders: 13,
-  /** An update may skip the waits of its rollout. */
-  quickRollouts: 13,
-  /** The removal of a server records the operator who may give their own volume to a new one. */
-  userVolumeHeirs: 13,
 
   /** A volume's record has the path at which a sandbox shows it, and `/tmp` is a folder of a home. */
   volumePaths: 14,

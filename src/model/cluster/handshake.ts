@@ -17,7 +17,7 @@ export type PeerHello = LevelSupport & {
   readonly directory?: DirectoryId | undefined
   /** How much of the log it knows to be committed. 0 if it has no log. */
   readonly commitIndex?: number | undefined
-  /** Absent until Raft runs, and from releases before 0.12.0. */
+  /** Absent until Raft runs. */
   readonly history?: HistoryClaim | undefined
   /** Boot counter of the data directory. */
   readonly generation: number

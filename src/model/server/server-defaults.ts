@@ -147,7 +147,7 @@ function installNotes(entry: Entry): string[] {
   if (installing === false) return []
   const more =
     installing === true
-      ? '; to install its dependencies once, set package.install (--install from CLI 0.12.0)'
+      ? '; to install its dependencies once, set package.install (--install)'
       : `, because --install ${installing}`
   return [`runs uv on each node, so a failover needs the package index${more}`]
 }

@@ -31,7 +31,6 @@
  *
  * No other file compares `isolation`, except those that write or validate the key.
  */
-import { levelOf } from '../cluster/feature-level.ts'
 import type { ConfiguredServer } from './configured-server.ts'
 import { isPersonal } from './credential-references.ts'
 import type { ServerPolicy } from './server-policy.ts'
@@ -90,7 +89,7 @@ export type Caller = {
   readonly isModern: boolean
 }
 
-export function ownerOf(sharing: Sharing, caller: Caller, featureLevel: number): OwnerKind {
+export function ownerOf(sharing: Sharing, caller: Caller): OwnerKind {
   if (sharing.hasOneProcessPerUser) return 'user'
   if (isIsolated(sharing.isolation, caller.session)) return 'session'
 
@@ -101,7 +100,7 @@ export function ownerOf(sharing: Sharing, caller: Caller, featureLevel: number):
     if (caller.hasCredential || caller.isStatelessClient) return 'user'
   }
   if (sharing.isPersonal) return sharing.isInferred ? 'credential' : 'user'
-  const isSeparated = sharing.separatesCredentials && caller.hasCredential && featureLevel >= levelOf.separateUsers
+  const isSeparated = sharing.separatesCredentials && caller.hasCredential
   return mayLeaveState && isSeparated ? 'credential' : 'server'
 }
 

@@ -73,7 +73,6 @@ function portsOf(parts: ConsequenceParts): ConsequencePorts {
     storedSettings,
     changes: new RegistryChanges(registry, () => cluster.state.replicasByServer(), { authority: parts.trust }),
     facts: () => ({
-      featureLevel: registry.state.featureLevel,
       authentication: access.isEnabled,
       guards: registry.config.registry,
     }),

@@ -22,7 +22,7 @@ const hasWritten = (history: History, { person, server }, by = Infinity): boolea
 
 export function sharedProcesses(history: History): string[] {
   const isOfCredential = ({ client }): boolean =>
-    client.state === 'shared' && history.plan.heldAt === null && separatesCredentials(history.server(client.server))
+    client.state === 'shared' && separatesCredentials(history.server(client.server))
   const answers = [
     ...ownAnswers(history),
     ...history.calls.filter((call) => isFreshAnswer(call) && isOfCredential(call)),

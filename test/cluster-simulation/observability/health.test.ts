@@ -1,5 +1,6 @@
 /** What an operator is told while machines, links and servers fail and recover. */
 import { describe, expect, it } from 'vitest'
+import { lowestFeatureLevel } from '../../../src/model/cluster/feature-level.ts'
 import { falseVerdicts, MachineRecord } from '../checks/health.ts'
 import { adminKey, clusterSecret, simulate, type Cluster } from '../world/cluster.ts'
 
@@ -135,7 +136,7 @@ describe('the verdict', () => {
     simulate(
       {
         configure: ({ id, config }) => {
-          if (id === 'n3') config.cluster.featureLevelMax = 12
+          if (id === 'n3') config.cluster.featureLevelMax = lowestFeatureLevel
           const key = (name) => ({ name, key: `the-key-of-${name}-0123456789`, roles: ['viewer'] })
           if (id === 'n3') config.auth.apiKeys.push(key('only-here'), key('revoked'))
         },
@@ -149,7 +150,7 @@ describe('the verdict', () => {
         const { problems } = (await get(cluster, '/status')).verdict
         expect(problems.map(({ message }) => message)).toEqual([
           'n3 has been down for 2 minutes.',
-          expect.stringMatching(/^The cluster stays at feature level 12 of \d+ while n3 is down/),
+          expect.stringMatching(/^The cluster stays at feature level \d+ of \d+ while n3 is down/),
           "The configuration file of n3 defines API keys that no running node's file has: only-here.",
         ])
         expect(problems[1].advice).toContain('quorate node remove n3')
@@ -157,7 +158,7 @@ describe('the verdict', () => {
     ))
 
   it('does not blame a dead member for a level that the others hold, and gives a removal that works', () =>
-    simulate({ config: { cluster: { featureLevelMax: 12 } } }, async (cluster) => {
+    simulate({ config: { cluster: { featureLevelMax: lowestFeatureLevel } } }, async (cluster) => {
       for (const machine of cluster.machines) machine.kill()
       await Promise.all(cluster.machines.slice(0, 2).map((machine) => machine.start()))
       await cluster.time.sleep(minuteMs)

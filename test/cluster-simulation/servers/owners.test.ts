@@ -141,7 +141,6 @@ it('sends each kind of caller to the recorded process', { timeout: 240_000 }, as
     'With authentication': await tableOf({}, asWritten),
     'With personal credentials': await tableOf({}, withAccount, /^(?!one volume)/),
     'Without authentication': await tableOf({ auth: {} }, asWritten),
-    'At feature level 12': await tableOf({ cluster: { featureLevelMax: 12 } }, asWritten, /command|URL/),
   }
   const text = Object.entries(tables).map(([title, table]) => `\n${title}\n\n${table}\n`)
   await expect(legend + text.join('')).toMatchFileSnapshot('owners.txt')

@@ -431,30 +431,9 @@ describe('turning user volumes on', () => {
       const { result } = await ada.send('read')
       expect(result.content.at(-1).text).toContain(`left on node ${host.id}; with --user-volumes`)
     }))
-
-  it('is refused without authentication while the cluster is held at feature level 12', () =>
-    simulate({ nodes: 1, scripts, config: { auth: {}, cluster: { featureLevelMax: 12 } } }, async (cluster) => {
-      const { body } = await cluster.send(null, 'POST /servers', { name: 's', ...plain, volume: ofUsers })
-      expect(body.error).toMatchObject({ code: 'upgrade-required', message: expect.stringContaining('--stateless') })
-    }))
 })
 
 describe("a volume is its user's own", () => {
-  const revocationDeletes = { config: { cluster: { featureLevelMax: 12 } } }
-
-  it('goes with a revocation below feature level 13, which says so first', () =>
-    scenario(
-      {},
-      async ({ cluster, hire, owners }) => {
-        await (await hire('ada')).add('note')
-        const volumes = { kind: 'volumes', text: '1 volume (s)' }
-        expect((await cluster.admin('GET /keys/ada/holdings')).deletes).toContainEqual(volumes)
-        expect((await cluster.admin('DELETE /keys/ada')).deleted).toEqual([volumes])
-        expect(owners()).toEqual([])
-      },
-      revocationDeletes,
-    ))
-
   it('is named by the dry run of an update that would not use it', () =>
     scenario({}, async ({ cluster, hire }) => {
       const needsConsent = async (patch: object) =>

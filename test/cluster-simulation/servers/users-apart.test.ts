@@ -80,14 +80,12 @@ it.each([
   ['isolation: shared', { isolation: 'shared' }, {}],
   ['an exclusive command', { placement: { exclusive: true } }, {}],
   ['a cluster without authentication', {}, { auth: {} }],
-  ['a cluster below feature level 13', {}, { cluster: { featureLevelMax: 12 } }],
 ])('shares one connection with %s', (_case, entry, config) =>
   scenario(
     { placement: { replicas: 1 }, ...entry },
     async (office) => {
       await office.post('ann', 'save', { text: 'of ann' })
       expect(await office.post('bob', 'list')).toBe('notes: of ann')
-      expect((await office.show()).warnings.join().includes('share one process')).toBe('cluster' in config)
     },
     config,
   ),

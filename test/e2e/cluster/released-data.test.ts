@@ -6,10 +6,10 @@ import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { releasedBackup, unpackReleasedData } from '../../fixtures/releases/read.ts'
 import { getJson } from '../http-json.ts'
 import { oauthClient } from '../security/oauth-client.ts'
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { frozenApi, frozenConfig, startWebhook } from '../../fixtures/releases/frozen-node.ts'
+import { frozenApi, frozenCliEnv, frozenConfig, startWebhook } from '../../fixtures/releases/frozen-node.ts'
 import { call, notes, payment, served } from '../../fixtures/releases/level-3.ts'
 import { askGroup, entry, ownServer } from '../../fixtures/releases/level-5.ts'
 import { storedModel } from '../../fixtures/releases/level-6.ts'
@@ -17,12 +17,22 @@ import { deliver, review, runWhen } from '../../fixtures/releases/level-7.ts'
 import { pinnedServers, poll, startShop } from '../../fixtures/releases/level-8.ts'
 import { bankSettings, repeatedEffects, startBank } from '../../fixtures/releases/level-9.ts'
 import { confirm, readLevel12 } from '../../fixtures/releases/level-12.ts'
+import {
+  anonymousConfig,
+  filesBesideCode,
+  heldConfig,
+  homeServer,
+  readFile,
+  shippedFiles,
+  shippedFlags,
+} from '../../fixtures/releases/level-13.ts'
 import { Checkout } from '../../../scripts/lib/released/checkout.ts'
 import { parseLink } from '../../../src/model/cluster/cluster-link.ts'
 import { releases } from '../../../scripts/lib/released-build.ts'
 import { SavedLogins } from '../../../src/cli/saved-logins.ts'
 import { supportedFeatureLevel } from '../../../src/model/cluster/feature-level.ts'
 import { waitFor } from '../../wait.ts'
+import { directoryWith } from '../../features/servers/packages/archives.ts'
 import { execCliSync } from '../built-cli.ts'
 
 it('starts at the newest level, and opens a data directory and a backup of 0.1.0', async () => {
@@ -226,7 +236,11 @@ async function expectLevel8(node, { unfinishedRun, memory, record, history, call
   expect((await api('GET /workflows/poller/memory')).values).toEqual({ polls: 3 })
 }
 
-async function expectLevel9(node, { possibleRun, refusedRun, waitingRun, maskedRun, calls, memories }, { isRestored }) {
+async function expectLevel9(
+  node,
+  { possibleRun, refusedRun, waitingRun, maskedRun, calls, memories },
+  { isRestored, isDeclared },
+) {
   const api = frozenApi(node)
   for (const [name, memory] of Object.entries(memories))
     expect(await api(`GET /workflows/${name}/memory`)).toMatchObject(memory)
@@ -245,11 +259,13 @@ async function expectLevel9(node, { possibleRun, refusedRun, waitingRun, maskedR
   onTestFinished(bank.close)
   const { statuses, files, description } = bankSettings
   expect((await api('GET /servers/bank')).definition.api).toMatchObject({ statuses, files, description })
-  await api('PATCH /servers/bank', { url: bank.url })
+  await api('PATCH /servers/bank', { url: isDeclared ? bank.declaredUrl : bank.url })
   expect(await served(api, 'bank__get', { arguments: { path: '/303' } })).toContain(bankSettings.public[0])
   if (isRestored) await api(`POST /runs/${maskedRun}/resume`, {})
   await api(`POST /runs/${maskedRun}/signal`, { step: 'go' })
-  expect((await runWhen(api, maskedRun, 'failed')).error.message).toContain('api.public')
+  // A write of the placeholder fails if the secret was only guessed. For a declared one, the run warns.
+  const { error, warning } = await runWhen(api, maskedRun, isDeclared ? 'succeeded' : 'failed')
+  expect(isDeclared ? warning : error.message).toContain('api.public')
 }
 
 async function expectLevel12(node, { dependent }) {
@@ -259,6 +275,32 @@ async function expectLevel12(node, { dependent }) {
   expect((await api('GET /servers/dependent')).definition).toMatchObject(dependent)
   expect((await api('GET /servers/asker')).definition).toMatchObject({ isolation: 'shared', questions: true })
   expect(await confirm(node)).toBe('accept')
+}
+
+async function expectFilesBesideCode(node, key: string, files: object = filesBesideCode) {
+  for (const server of ['team', 'each'])
+    for (const [file, text] of Object.entries(files))
+      expect(await readFile(frozenApi(node, key), server, file), `${file} of ${server}`).toBe(text)
+}
+
+async function expectLevel13(node, { writer, operator, team, versions }) {
+  const api = frozenApi(node)
+  await expectFilesBesideCode(node, writer)
+  expect(await api('GET /servers/team')).toMatchObject(team)
+  // The same folder must still have the stored fingerprint, or `apply` would upload it again.
+  const upload = ['--upload', directoryWith(shippedFiles), ...shippedFlags, '--volume', '--no-wait', '--url', node.url]
+  execCliSync(['server', 'add', 'twin', ...upload, '--', 'node', 'main.cjs'], { env: frozenCliEnv, stdio: 'pipe' })
+  expect((await api('GET /servers/twin')).uploadFingerprint).toBe(team.uploadFingerprint)
+
+  expect(JSON.stringify(versions)).toContain('"failed"')
+  expect(await api('GET /servers/mended/versions')).toMatchObject({ versions })
+
+  const { key: successor } = await api('POST /keys', { name: 'successor', roles: ['client'] })
+  await api('POST /people/transfer', { from: 'key:gone', to: 'key:successor' })
+  expect(await readFile(frozenApi(node, successor), 'each', 'created.txt')).toBe('of a revoked key')
+  if (!hasSandbox) return
+  await frozenApi(node, operator)('POST /servers', { name: 'workshop', ...homeServer })
+  expect(await readFile(frozenApi(node, operator), 'workshop', 'note')).toBe('of the operator')
 }
 
 describe.each(releases.slice(1))('data of $version', ({ commit, featureLevel }) => {
@@ -316,8 +358,9 @@ describe.each(releases.slice(1))('data of $version', ({ commit, featureLevel }) 
     if (featureLevel >= 6) await expectLevel6(node, frozen.level6, { isRestored })
     if (featureLevel >= 7) await expectLevel7(node, frozen.level7, { isRestored })
     if (featureLevel >= 8) await expectLevel8(node, frozen.level8, { isRestored })
-    if (featureLevel >= 9) await expectLevel9(node, frozen.level9, { isRestored })
+    if (featureLevel >= 9) await expectLevel9(node, frozen.level9, { isRestored, isDeclared: featureLevel >= 13 })
     if (featureLevel >= 12) await expectLevel12(node, frozen.level12)
+    if (featureLevel >= 13) await expectLevel13(node, frozen.level13)
   }
 
   it('opens as a data directory, with its answers, audit log, history, alerts and rotated secret', async () => {
@@ -332,11 +375,7 @@ describe.each(releases.slice(1))('data of $version', ({ commit, featureLevel }) 
   })
 
   it('restores from a backup', async () => {
-    const restore = ({ dataDir }) =>
-      execCliSync(['snapshot', 'restore', releasedBackup(commit), '--data-dir', dataDir, '--node-id', 'n1'], {
-        stdio: 'pipe',
-      })
-    const opened = await open(restore)
+    const opened = await open((node) => restore(node, releasedBackup(commit)))
     // A restore starts a new cluster, which the old join tokens must not open. Nor must its invitations.
     delete opened.frozen.state['/invitations']
     delete opened.frozen.state['/tokens']
@@ -346,13 +385,14 @@ describe.each(releases.slice(1))('data of $version', ({ commit, featureLevel }) 
   })
 })
 
-describe.each(releases.slice(11))('$version', ({ commit }) => {
+describe.each(releases.slice(11))('$version', ({ commit, version }) => {
   it("has stored leaders' ids, starts and asking servers that this build reads", async () => {
     const dataDir = mkdtempSync(path.join(tmpdir(), 'quorate-frozen-'))
     onTestFinished(() => rmSync(dataDir, { recursive: true }))
     const { stored } = unpackReleasedData(commit, dataDir).level12
     expect(await readLevel12(new Checkout(), dataDir)).toEqual(stored)
-    expect(stored).toMatchObject({ starts: [['n1', {}]], askingServers: [['asker', {}]] })
+    // No later release records the servers that have asked a question.
+    expect(stored).toMatchObject({ starts: [['n1', {}]], askingServers: version === '0.12.0' ? [['asker', {}]] : [] })
     expect(stored.terms).not.toHaveLength(0)
   })
 
@@ -373,6 +413,62 @@ describe.each(releases.slice(11))('$version', ({ commit }) => {
     const status = JSON.stringify(await getJson(`${node.url}/v1/status`))
     expect(new Set(status.match(/\w+(?= has been paused since a restore)/g))).toEqual(new Set(['running']))
   })
+})
+
+/** Starts a node on one of the further directories of level-13.ts, or on its backup. */
+async function openDirectory(commit: string, fixture: string, config: object, source: string) {
+  const frozen = unpackReleasedData(commit, directoryWith({}), fixture)
+  const cluster = await startLocalCluster({ nodes: 1, config })
+  onTestFinished(async () => {
+    await cluster.stop()
+  })
+  const node = cluster.node('n1')
+  await node.kill('SIGKILL')
+  await rm(node.dataDir, { recursive: true })
+  await writeFile(path.join(cluster.dir, 'secret'), frozen.secret)
+  const backup = path.join(cluster.dir, 'backup.snap')
+  await writeFile(backup, frozen.backup, 'hex')
+  if (source === 'backup') restore(node, backup)
+  else unpackReleasedData(commit, node.dataDir, fixture)
+  return { frozen, node, backup }
+}
+
+function restore({ dataDir }, backup: string): void {
+  execCliSync(['snapshot', 'restore', backup, '--data-dir', dataDir, '--node-id', 'n1'], { stdio: 'pipe' })
+}
+
+describe.each(releases.slice(12))('$version without authentication', ({ commit }) => {
+  it.each(['directory', 'backup'])("has left the anonymous user's volume in its %s", async (source) => {
+    const { node } = await openDirectory(commit, 'anonymous-directory', anonymousConfig, source)
+    await node.restart()
+    expect(await readFile(frozenApi(node), 'home', 'note')).toBe('of the anonymous user')
+  })
+
+  it('has left a file "backup-mount" that keeps backups off the local disk', async () => {
+    const { frozen, node } = await openDirectory(commit, 'anonymous-directory', anonymousConfig, 'directory')
+    const file = path.join(node.dataDir, '../cluster.yaml')
+    const config = { ...JSON.parse(readFileSync(file, 'utf8')), backup: { dir: frozen.backupDir } }
+    await writeFile(file, JSON.stringify(config))
+    await node.restart()
+    await expect.poll(() => readFileSync(node.logFile, 'utf8')).toContain(`${frozen.backupDir} is not mounted`)
+    expect(existsSync(frozen.backupDir)).toBe(false)
+  })
+})
+
+it('stores the files that a server has written while its code was too large for a volume of level 12', async () => {
+  const { frozen, node, backup } = await openDirectory('1c7bf82cc', 'held-directory', heldConfig, 'directory')
+  // Only written files move into a volume, so a deleted one comes back from the upload.
+  const files = { ...filesBesideCode, 'deleted.txt': 'shipped' }
+  await node.restart()
+  await expectFilesBesideCode(node, frozen.writer, files)
+  await node.restart()
+  await rm(backup)
+  execCliSync(['snapshot', 'save', backup, '--url', node.url], { env: frozenCliEnv, stdio: 'pipe' })
+  await node.kill('SIGKILL')
+  await rm(node.dataDir, { recursive: true })
+  restore(node, backup)
+  await node.restart()
+  await expectFilesBesideCode(node, frozen.writer, files)
 })
 
 it.each(releases.slice(6))('passes the workflow test that $version has recorded', ({ commit }) => {

@@ -165,7 +165,7 @@ async function revoke({ terminal, client, options, report }: Invocation<RevokeOp
   })
 }
 
-/** A script must be able to stop a leaked key at once, so it needs consent only if volumes would be deleted. */
+/** A script must be able to stop a leaked key at once, so only a person at a terminal is asked. */
 function needsConsent(
   { isLastAdmin, isActive, deletes }: Holdings,
   terminal: Terminal,
@@ -173,7 +173,6 @@ function needsConsent(
 ): boolean {
   // The node refuses the last admin key, and says why.
   if (isLastAdmin && !force) return false
-  if (deletes.some(({ kind }) => kind === 'volumes')) return true
   return !force && !json && canAsk(terminal) && (isActive || deletes.length > 0)
 }
 

@@ -16,11 +16,9 @@ import { includedPath, packForUpload, scanForUpload, type Scanned, type Source }
 
 type Sender = { readonly terminal: Terminal; readonly client: Pick<ApiClient, 'call'> }
 
-/** `keys` are those of the entry's `package`. Below feature level 13, it has only `upload`. */
+/** `keys` are those of the entry's `package`. */
 export type Sent = {
   readonly keys: { readonly upload: string; readonly include?: readonly string[] }
-  /** False below feature level 13. */
-  readonly hasFingerprint: boolean
   readonly hasEnvironment: boolean
   /** The node's, which the caller prints. */
   readonly warnings: readonly string[]
@@ -83,16 +81,10 @@ async function send({ terminal, client }: Sender, file: string, { entry, install
     }
     const archive = { [Symbol.asyncIterator]: read }
     const input = { archive, program: programsOf(entry), ...(installs && { install: true }) }
-    if (envFiles.length === 0) return client.call(serverUpload, input, transfer)
-    return client.call(serverUpload, { ...input, include: envFiles }, transfer).catch((error: unknown) => {
-      // A node of 0.12.0 keeps every file, and does not know the parameter.
-      if (!(error instanceof OperatingError) || !/unknown.*"include"/i.test(error.message)) throw error
-      return client.call(serverUpload, input, transfer)
-    })
+    return client.call(serverUpload, { ...input, ...(envFiles.length > 0 && { include: envFiles }) }, transfer)
   })
-  const { digest, fingerprint, bytes, files, warnings, hasEnvironment = false } = uploaded
+  const { digest, bytes, files, warnings, hasEnvironment = false } = uploaded
   say(terminal, `uploaded ${counted(files, 'file')} (${sizeText(bytes)}) as ${digest.slice(0, 12)}`)
-  const hasFingerprint = fingerprint !== undefined
-  const keys = { upload: digest, ...(hasFingerprint && include.length > 0 && { include }) }
-  return { keys, hasFingerprint, hasEnvironment, warnings }
+  const keys = { upload: digest, ...(include.length > 0 && { include }) }
+  return { keys, hasEnvironment, warnings }
 }

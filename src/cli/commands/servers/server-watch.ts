@@ -106,10 +106,8 @@ class Watch {
     this.#sayOnce(say, scanned.notes)
     this.#sayOnce(warn, scanned.warnings)
 
-    const { keys, hasFingerprint, warnings } = await uploadScanned(invocation, scanned)
+    const { keys, warnings } = await uploadScanned(invocation, scanned)
     this.#sayOnce(warn, warnings)
-    if (!hasFingerprint)
-      throw new OperatingError('upgrade-required', '--watch needs feature level 13; upgrade every node first')
     const given = this.#flags['package']
     const change = { ...this.#flags, package: { ...(isObject(given) && given), ...keys }, quick: true }
     await confirmLosses(invocation, () => client.call(serverUpdate, { ...change, dryRun: true }))

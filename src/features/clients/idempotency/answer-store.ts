@@ -20,8 +20,6 @@ export class AnswerStore {
     this.#answers = new Answers({ ...options, group: answersGroup, inlineBytesMax })
     const { rpc, blobs, state } = options
     registerAnswerBlobs(blobs, state)
-    // A node of 0.12.0 sends this while it reads a level below 3.
-    rpc.handle(writeAnswer, (bytes) => blobs.write(`${answersGroup}/`, bytes).then(() => null))
     rpc.handle(readAnswer, (digest) => blobs.files.read(answerKey(digest)))
   }
 
@@ -69,7 +67,6 @@ export type AnswerStoreOptions = {
   readonly log: Log
 }
 
-const writeAnswer: RpcMethod<Uint8Array, null> = { name: 'answers.write' }
 const readAnswer: RpcMethod<string, Uint8Array | null> = { name: 'answers.read' }
 const inlineBytesMax = 512
 const contextOf = (key: string): string => `call-key/${key}`

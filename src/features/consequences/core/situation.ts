@@ -34,7 +34,7 @@ export type ServerFacts = {
   readonly finds?: (stored: Pick<Stored, 'place' | 'user' | 'limits'>) => boolean
   /** Whether a proposed definition leaves the files beside the code in use until the server's next start. */
   readonly changesCopyLater?: boolean
-  /** Whether files beside the code move into the volume, unless the proposed code is too large for it. */
+  /** Whether files beside the code move into the volume, unless the proposed code cannot run from there. */
   readonly mayStore?: (limits: KeepingLimits) => boolean
   /** The earlier version whose process has started with this `volume.bytesMax`, if the limit has changed since. */
   readonly versionStartedWith?: (bytesMax: number) => number | undefined

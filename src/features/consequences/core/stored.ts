@@ -98,7 +98,7 @@ function serverText({ cause, place, server, items }: Loss, whose: string, { afte
     const limits = items.find((each) => each.limits !== undefined)?.limits
     const version = limits && facts?.versionStartedWith?.(limits.startedWith)
     const text = unusedFilesText(server ?? '', what, place === 'layer' && facts?.changesCopyLater === true, version)
-    return limits && facts?.mayStore?.(limits) ? `only if its code is too large for its volume, ${text}` : text
+    return limits && facts?.mayStore?.(limits) ? `only if its code cannot run from its volume, ${text}` : text
   }
   const lead = `removing server ${server}`
   const users = items.some(({ user }) => user !== null) ? " --user '*'" : ''

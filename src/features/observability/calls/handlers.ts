@@ -198,7 +198,7 @@ async function ask(
 ): Promise<Shares> {
   const method = reach === 'disk' ? searchShare : readShare
   const request = (node: NodeId): Promise<Share> =>
-    rpc.request(node, method, { ...queryOf(node), hasReasons: true }, { timeoutMs: timeoutsMs[reach], signal })
+    rpc.request(node, method, queryOf(node), { timeoutMs: timeoutsMs[reach], signal })
   const answers = await Promise.all(
     nodes.filter(reachable).map((node) => request(node).then((share) => [[node, share] as const], skipNode)),
   )

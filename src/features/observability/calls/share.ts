@@ -23,8 +23,6 @@ export type Position = { readonly generation: number; readonly seq: number }
 
 export type ShareQuery = CallFilter & {
   readonly reader: Reader
-  /** A node of 0.12.0 includes the reasons of attempts only if this is set. */
-  readonly hasReasons?: true
   readonly limit: number
   readonly after?: string | undefined
   readonly from?: number | undefined

@@ -53,12 +53,6 @@ export function handleNodeLogs(operations: OperationRegistry, parts: NodeLogsPar
       // A read that got no answer has changed nothing.
       if (error instanceof OperatingError && error.code === 'outcome-unknown')
         throw new OperatingError('timeout', error.message)
-      if (error instanceof OperatingError && error.message.endsWith(`is not serving ${readLogs.name}`))
-        throw new OperatingError(
-          error.code,
-          `node ${input.id} runs a release before 0.3.0, or is starting or stopping; read its log on its host`,
-          { retry: error.retry },
-        )
       throw error
     })
   })

@@ -14,7 +14,6 @@ import type { Random } from '../../../std/random.ts'
 import { endsOnLeak, viewsOf, type Holding, type Holdings, type HoldingViews } from '../holdings/holdings.ts'
 import { createdKeyPrefix } from './authenticator.ts'
 import type { Authorizer } from './authorizer.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { principalOf, type KnownKey } from './core/policy.ts'
 import { denial } from './enforcement.ts'
 import { keyCreate, keyHoldings, keyList, keyRevoke, keyRotate, keyUpdate } from './operations.ts'
@@ -72,7 +71,7 @@ export function handleKeys(operations: OperationRegistry, ports: KeyPorts): void
     const holders = activeKeysNamed(access, name).map(principalOf)
     const [holder] = holders
     const fated = (fate: 'ends' | 'stays'): HoldingViews =>
-      viewsOf(holders.flatMap((each) => holdings.of(each, (source) => fateOf(ports, source) === fate)))
+      viewsOf(holders.flatMap((each) => holdings.of(each, ({ onRevoke }) => onRevoke === fate)))
     return {
       isActive: holders.length > 0,
       isLastAdmin: adminsBesides(access, name)?.length === 0,
@@ -168,14 +167,9 @@ function principalsNamed({ access, keptKeys }: KeyPorts, name: string): string[]
   return [...new Set([`key:${name}`, ...listed, ...keptKeys.trackedIdsOf(name)])]
 }
 
-function fateOf({ access }: KeyPorts, { kind, onRevoke }: Holding['source']): Holding['source']['onRevoke'] {
-  return kind === 'volumes' && access.policies.state.featureLevel < levelOf.volumesOutliveKeys ? 'ends' : onRevoke
-}
-
 /** What does not end by itself with its key, so that the revocation must end it. */
 function endedByRevocation(ports: KeyPorts, ids: readonly string[]): Holding[] {
-  const isEnded = (source: Holding['source']): boolean =>
-    source.outlivesExpiry === true && fateOf(ports, source) === 'ends'
+  const isEnded = (source: Holding['source']): boolean => source.outlivesExpiry === true && source.onRevoke === 'ends'
   return ids.flatMap((id) => ports.holdings.of({ id, roles: [] }, isEnded))
 }
 

@@ -8,7 +8,6 @@ import { callerKeys } from '../../../model/identity/caller.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/identity/principal.ts'
 import { toPolicy } from '../../../model/server/server-policy.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { hasSharedVolume, hasUserVolumes } from '../../../model/server/volume.ts'
 import { firstBatch } from '../../../state/reconcile-loop.ts'
 import { fallbackOf } from '../../servers/registry/core/rollout.ts'
@@ -47,10 +46,6 @@ export class ServerTrust implements ChangeAuthority {
   async authorize(change: ServerChange, request: RequestContext): Promise<() => Promise<void>> {
     const { access, named } = this.#ports
     const { server, written, stored } = change
-    if (hasUserVolumes(server) && !access.policies.current.isEnabled) {
-      const action = `server "${server.name}": a user's volume without authentication (unlike --volume or --stateless)`
-      await this.#ports.registry.state.requireLevel(levelOf.anonymousVolumes, action)
-    }
     const isAdmin = access.allows(request, 'admin')
     if (isAdmin && server.credentials === undefined) return () => Promise.resolve()
     await named.prepare()
@@ -268,7 +263,7 @@ export class ServerTrust implements ChangeAuthority {
   async #bequeathUserVolume(name: string, request: RequestContext): Promise<void> {
     const { registry, state, userVolumes } = this.#ports
     const [volume] = userVolumes(name, 1)
-    if (volume === undefined || state.featureLevel < levelOf.userVolumeHeirs) return
+    if (volume === undefined) return
     const history = registry.entries.get(name)?.source === 'api' ? this.#exposure.historyOf(name) : []
     if (!history.some(({ policy }) => hasUserVolumes(policy))) return
     const candidates = new Set([callerKeys.author(request), ...history.map(({ by }) => by)])

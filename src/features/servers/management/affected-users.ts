@@ -72,8 +72,8 @@ export class AffectedUsers {
     const hosts = keepsProcesses
       ? [...(replicas().get(entry.name)?.keys() ?? [])].filter((node) => reachable(node as NodeId))
       : affected.filter((node) => answers.get(node))
-    const { tables: versions, featureLevel } = registry.state
-    const update = { before: entry.policy, after: server, keepsProcesses, versions, featureLevel }
+    const { tables: versions } = registry.state
+    const update = { before: entry.policy, after: server, keepsProcesses, versions }
     const ask = (host: string): Promise<string[]> => lostFileWarnings(this.#parts.rpc, update, host as NodeId)
     const lost = new Set((await Promise.all(hosts.map(ask))).flat())
     return {

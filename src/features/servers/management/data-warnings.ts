@@ -24,7 +24,6 @@ import { CallEvidence } from '../volumes/call-evidence.ts'
 import type { findStrayFiles } from '../volumes/stray-files.ts'
 import { readLeftFiles, type LeftFiles } from '../volumes/per-user/left-files.ts'
 import { userVolumesView } from '../volumes/per-user/views.ts'
-import { sizeText } from '../../../std/text/bytes.ts'
 import { unseenFileWarnings } from './unseen-files.ts'
 import type { StoredVolumes } from './volume-warnings.ts'
 
@@ -62,11 +61,9 @@ export async function dataWarnings(
   nodes: readonly NodeId[],
   reachable: readonly NodeId[],
 ): Promise<string[]> {
-  const { policy, update, rollout } = parts.registry.entries.get(server) ?? {}
+  const { policy, rollout } = parts.registry.entries.get(server) ?? {}
   const hasUsers = policy !== undefined && sharingOf(policy).keepsUserState
   const asked = nodes.slice(0, hasUsers ? userNodesAskedMax : nodesAskedMax)
-  // The answer to an update comes before the node has the new limit. The end of the update reports what still holds.
-  const isLimitChanging = update !== undefined && update.previous.policy.volume?.bytesMax !== policy?.volume?.bytesMax
   // During a rollout, the node may answer for the version that is about to end.
   const settled = rollout?.status === 'running' ? undefined : policy
   const others = hasUserVolumes(settled) ? reachable.filter((node) => !nodes.includes(node)) : []
@@ -76,7 +73,7 @@ export async function dataWarnings(
     Promise.all(others.slice(0, userNodesAskedMax).map((node) => leftOn(node).catch(asNull))),
     Promise.all(asked.map((node) => dataWarning(parts, server, node))),
     Promise.all(asked.map(async (node) => (settled ? unseenFileWarnings(parts.rpc, settled, node) : []))),
-    policy?.package && policy.volume && nodes[0] && !isLimitChanging
+    policy?.package && policy.volume && nodes[0]
       ? parts.rpc.request(nodes[0], readUnstoredCode, { server }, { timeoutMs: answerMs }).catch(asNull)
       : null,
   ])
@@ -92,20 +89,14 @@ export async function dataWarnings(
  * Warns that a directory of the server's code is not in its volume. The warning does not wait until the server has
  * written there, because that data is left behind once the server moves.
  */
-function outsideVolume({ module, bytes, obstacle }: UnstoredCode, isOfUsers: boolean): string {
+function outsideVolume({ module, obstacle }: UnstoredCode, isOfUsers: boolean): string {
   const directory = `${ownDirectoryPrefix}${module === undefined ? '' : ` node_modules/${module}`}`
   const volume = isOfUsers ? "the users' volumes" : 'its volume'
-  if (obstacle === 'restart') return `${directory} enters ${volume} at the next start; restart the server`
-  const tell = `tell it to keep its data in ${volumeReference}`
-  const [why, cure] = {
-    bytes: [
-      `(${sizeText(bytes)}) is larger than a quarter of volume.bytesMax`,
-      `raise volume.bytesMax to at least ${Math.ceil((4 * bytes) / 2 ** 20)}MiB, and restart the server`,
-    ],
-    paths: ['has too many files and folders', tell],
-    link: ['has a symbolic link that leads out of it, or from node_modules into it', tell],
-  }[obstacle]
-  return `${directory} ${why}, so anything that it saves beside its code is not in ${volume}; if it saves there, ${cure}`
+  const why =
+    obstacle === 'link'
+      ? 'has a symbolic link that leads out of it, or from node_modules into it'
+      : 'has too many files and folders'
+  return `${directory} ${why}, so anything that it saves beside its code is not in ${volume}; if it saves there, tell it to keep its data in ${volumeReference}`
 }
 
 /** An import replaces the whole volume, so the advice starts from an export. */

@@ -142,7 +142,7 @@ export const serverShow = defineOperation({
       uploadFingerprint: z
         .string()
         .optional()
-        .describe('That of the upload which `definition` names, if it was sent at feature level 13 or later.'),
+        .describe('That of the upload which `definition` names, unless it was sent before feature level 13.'),
       revision: z.int().nullable().describe('Changes with the definition. Null unless the server was registered.'),
       problems: z
         .array(z.object({ node: z.string(), message: z.string() }))
@@ -259,9 +259,7 @@ export const serverUpdate = defineOperation({
       quick: z
         .boolean()
         .optional()
-        .describe(
-          'Update all nodes at once, without `healthyMs` and `drainMs`, and roll back after a failure. Needs feature level 13.',
-        ),
+        .describe('Update all nodes at once, without `healthyMs` and `drainMs`, and roll back after a failure.'),
       allowNamedHosts: z
         .boolean()
         .optional()

@@ -26,7 +26,6 @@ import {
   refusedProgram,
   guessedValues,
   serverWarnings,
-  sharedProcess,
   unknownFallbacks,
 } from './warnings.ts'
 import { hasDocument } from '../../../model/server/http-api.ts'
@@ -130,7 +129,6 @@ export class ServerQueries {
             ...limitedSandboxes(entry, published, registry),
             ...refusedProgram(published, registry.remedyFor),
             ...volumeWarnings(this.#parts, entry.policy, this.#parts.hasAuthentication()),
-            ...(this.#parts.hasAuthentication() ? sharedProcess(entry, registry.state.featureLevel) : []),
           ]
     const record = this.#parts.volumes.get(name)
     const upload = registry.packages?.tables.uploads.get(String(uploadKeysOf(definition ?? {})?.['upload']))

@@ -30,7 +30,7 @@ function keptWarning(server: ServerPolicy['name'], files: readonly string[], isO
   ]
 }
 
-/** For `server show`. A node of an earlier release does not answer. */
+/** For `server show`. */
 export async function unseenFileWarnings(rpc: Rpc, policy: ServerPolicy, node: NodeId): Promise<string[]> {
   if (!policy.package || !policy.volume) return []
   const server = policy.name
@@ -59,13 +59,12 @@ export type Update = {
   readonly after: ConfiguredServer
   readonly keepsProcesses: boolean
   readonly versions: VersionTables
-  readonly featureLevel: number
 }
 
 /** For the plan of an update. `features/consequences` warns if the server loses its volume, or its path to it. */
 export async function lostFileWarnings(
   rpc: Rpc,
-  { before, after, keepsProcesses, versions, featureLevel }: Update,
+  { before, after, keepsProcesses, versions }: Update,
   node: NodeId,
 ): Promise<string[]> {
   const { name: server, package: code } = after
@@ -73,7 +72,7 @@ export async function lostFileWarnings(
   if (keepsProcesses && after.volume.bytesMax >= before.volume.bytesMax) return []
   if (code?.upload === pendingUpload) return []
   const next = { hasPackage: Boolean(code), upload: code?.upload ?? null, installs: code?.install === true }
-  const query = { server, ...next, terms: termsOf(after, featureLevel) }
+  const query = { server, ...next, terms: { ...termsOf(after), bytesMax: null } }
   const lost = await rpc.request(node, readFilesLostBy, query, { timeoutMs: forecastTimeoutMs }).catch(asNull)
   const kept = keptWarning(server, lost?.kept ?? [], hasUserVolumes(after))
   if (lost === null || lost.files.length === 0) return kept

@@ -11,9 +11,8 @@ import { guessWarnings } from '../../../model/secrets.ts'
 import type { Replica } from '../../../model/server/replica.ts'
 import { effectiveAffinity } from '../../../model/server/routing-policy.ts'
 import { cannotAskNote } from '../../../model/server/questions.ts'
-import { sharingOf, spreadsUsers } from '../../../model/server/sharing.ts'
+import { spreadsUsers } from '../../../model/server/sharing.ts'
 import { hasUserVolumes } from '../../../model/server/volume.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { jsonAt } from '../../../std/json/json-text.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
 import { plural } from '../../../std/text/plural.ts'
@@ -107,15 +106,6 @@ export function limitedSandboxes(
   for (const { node } of policy.sandbox ? replicas : [])
     for (const text of registry.sandboxLimitationsOf(node)) nodesOf.set(text, [...(nodesOf.get(text) ?? []), node])
   return Array.from(nodesOf, ([text, nodes]) => `on ${nodes.sort().join(', ')}, ${text}`)
-}
-
-/** For a cluster with authentication whose upgrade is not complete. */
-export function sharedProcess(entry: RegistryEntry, featureLevel: number): string[] {
-  const { policy } = entry.update?.next ?? entry
-  if (featureLevel >= levelOf.separateUsers || !sharingOf(policy).separatesCredentials) return []
-  return [
-    `users share one process until the cluster is at feature level ${levelOf.separateUsers}, so each can see what the server keeps for the others; finish the upgrade, or set isolation to principal`,
-  ]
 }
 
 export function questionNotes(entry: RegistryEntry): string[] {

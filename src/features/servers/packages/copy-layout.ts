@@ -62,8 +62,8 @@ export function unstoredCode(copy: string, terms: Terms): UnstoredCode | null {
   const { root, module } = ownDirectoriesOf(copy, terms)
   for (const files of [module, root]) {
     if (files === null || partsOf(notesOf(copy)).includes(files.module)) continue
-    const obstacle = obstacleOf(files, terms.bytesMax, false)
-    if (obstacle !== null) return { module: files.module, bytes: files.bytes, obstacle }
+    const obstacle = obstacleOf(files)
+    if (obstacle !== null) return { module: files.module, obstacle }
   }
   return null
 }

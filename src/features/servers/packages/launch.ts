@@ -112,7 +112,7 @@ export function differsOnlyInLimit(copies: Copies, copy: Copy, server: Configure
 export async function prepareLaunch(
   given: ConfiguredServer,
   runnable: Runnable,
-  { copies, volumeOf, onCopied, sandboxHost, state, log }: LaunchPorts,
+  { copies, volumeOf, onCopied, sandboxHost, log }: LaunchPorts,
 ): Promise<PreparedLaunch> {
   const { name: server, packageId, volume, trustDomain, link: written } = given
   assert(typeof packageId === 'string' && written.kind === 'stdio', 'only a command with a package is prepared')
@@ -123,7 +123,7 @@ export async function prepareLaunch(
   const directoryOf = (account: Account): string => copies.at({ server, packageId, launch, account })
   const hasVolume = (account: Account): boolean => Boolean(volume) && isOfUsers === (account !== undefined)
   const layoutFor = (copy: string, account: Account, held: readonly Part[]): CopyLayout =>
-    hasVolume(account) ? layoutOf(copy, termsOf(given, state.featureLevel), held) : { isInVolume: false, modules: [] }
+    hasVolume(account) ? layoutOf(copy, termsOf(given), held) : { isInVolume: false, modules: [] }
   const finishAs =
     (copy: string, account: Account, held: readonly Part[]) =>
     (staged: string): void => {
@@ -291,7 +291,6 @@ export type LaunchPorts = {
   readonly volumeOf: (server: ConfiguredServer, owner: string | undefined) => string
   readonly onCopied: () => void
   readonly sandboxHost: { support(): SandboxSupport }
-  readonly state: { readonly featureLevel: number }
   readonly log: ChildOptions['log']
 }
 

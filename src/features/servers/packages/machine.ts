@@ -22,7 +22,7 @@ import type { InstallOrder, InstallPorts } from './install/install.ts'
 import { installBlobs } from './install/install-blobs.ts'
 import type { ProcessPorts } from './install/workspace.ts'
 import { installerProgramOf } from './install/installer.ts'
-import { termsOf, type Part, type Terms } from './core/layout.ts'
+import { termsOf, type Part } from './core/layout.ts'
 import { differsOnlyInLimit, launchOf, spareOf, type LaunchPorts, type Runnable } from './launch.ts'
 import { anyKind, buildFor } from './runtime.ts'
 import { uploadKey, type Holding, type Outcome, type packagesState } from '../registry/state/packages.ts'
@@ -258,11 +258,7 @@ export class LocalMachine implements Machine, PackageProvider {
     const { registry, disk } = this.#ports
     const resolved = registry.entries.get(server)?.resolve()
     if (resolved === undefined || !('server' in resolved)) return [undefined]
-    return disk.partsToSeed(directory, this.#termsOf(resolved.server))
-  }
-
-  #termsOf(server: ConfiguredServer): Terms {
-    return termsOf(server, this.#ports.state.featureLevel)
+    return disk.partsToSeed(directory, termsOf(resolved.server))
   }
 
   /** An own directory of the current definition's package that should live in the volume, but cannot. */
@@ -271,16 +267,10 @@ export class LocalMachine implements Machine, PackageProvider {
     const server = current?.launched.server
     if (!server?.volume || refersToVolume(server.link)) return null
     const launch = this.#launches.get(server)
-    // With user volumes, the copy without an account stands for a new user, whose volume has the stricter limits.
+    // With user volumes, the copy without an account stands for a new user.
     const launched = this.#copies.all().filter((each) => each.server === name && each.launch === launch)
     const copy = launched.find(({ account }) => account === undefined) ?? launched[0]
-    const { disk } = this.#ports
-    const terms = this.#termsOf(server)
-    const outside = copy && disk.unstoredCode(copy.directory, terms)
-    if (!copy || !outside) return null
-    // The limit may have changed since the start.
-    const { bytesMax } = this.#termsOf({ ...server, volume: current?.spec.server.volume ?? server.volume })
-    return disk.unstoredCode(copy.directory, { ...terms, bytesMax }) ?? { ...outside, obstacle: 'restart' }
+    return copy ? this.#ports.disk.unstoredCode(copy.directory, termsOf(server)) : null
   }
 
   async #keepingLimits(copy: Copy): Promise<KeepingLimits | undefined> {
@@ -290,11 +280,8 @@ export class LocalMachine implements Machine, PackageProvider {
     const isOfUsers = hasUserVolumes(server)
     const used = { copy: copy.directory, volume: volumeOf(server, copy.account) }
     const mayEnter = isOfUsers === (copy.account !== undefined) && !refersToVolume(server.link)
-    const terms = this.#termsOf(server)
-    return {
-      startedWith: server.volume.bytesMax,
-      storedFrom: mayEnter ? await disk.limitThatStores(this.#copies, used, terms) : null,
-    }
+    const isStored = mayEnter && (await disk.storesAllFiles(this.#copies, used, termsOf(server)))
+    return { startedWith: server.volume.bytesMax, storedFrom: isStored ? 0 : null }
   }
 
   /** The definition that runs in the copy, or that ran there last before the server was disabled. */

@@ -7,7 +7,7 @@ import fs from 'node:fs'
 import path from 'node:path'
 import { packageReference } from '../../../model/server/package.ts'
 import { realPath } from '../../../process/sandbox/real-path.ts'
-import { ownLimits } from './core/layout.ts'
+import { ownPathsMax } from './core/layout.ts'
 import type { TreeEntry } from './core/tree.ts'
 import { ownFilesOf, type OwnFiles } from './own-files.ts'
 import { entriesOf, isReal } from './safe-paths.ts'
@@ -48,7 +48,7 @@ export function moduleFilesOf(root: string, name: string, madeAt: number): OwnFi
   if (directory === undefined) return null
   const entries = new Map<string, TreeEntry>()
   const pending = [directory]
-  for (let at = pending.pop(); at !== undefined && entries.size <= ownLimits.toStay.paths; at = pending.pop())
+  for (let at = pending.pop(); at !== undefined && entries.size <= ownPathsMax; at = pending.pop())
     for (const entry of entriesOf(path.join(root, at))) {
       const file = `${at}/${entry.name}`
       const { size, mode, mtimeMs } = fs.lstatSync(path.join(root, file))

@@ -5,7 +5,7 @@ import { partsToSeed, unstoredCode, unstoredFiles } from './copy-layout.ts'
 import type { InstallOrder, InstallPorts } from './install/install.ts'
 import { prepareLaunch } from './launch.ts'
 import { pythonVersions, runtimeOf } from './runtime.ts'
-import { filesLostBy, leftCopies, limitThatStores, unseenFiles } from './stored-files.ts'
+import { filesLostBy, leftCopies, storesAllFiles, unseenFiles } from './stored-files.ts'
 import type { Outcome } from '../registry/state/packages.ts'
 
 export type PackageDisk = {
@@ -21,7 +21,7 @@ export type PackageDisk = {
   readonly partsToSeed: typeof partsToSeed
   readonly leftCopies: typeof leftCopies
   readonly filesLostBy: typeof filesLostBy
-  readonly limitThatStores: typeof limitThatStores
+  readonly storesAllFiles: typeof storesAllFiles
 }
 
 export const realPackageDisk: PackageDisk = {
@@ -37,5 +37,5 @@ export const realPackageDisk: PackageDisk = {
   partsToSeed,
   leftCopies,
   filesLostBy,
-  limitThatStores,
+  storesAllFiles,
 }

@@ -13,7 +13,7 @@ import {
   returnableFiles,
   setAsideFiles,
 } from './copy-layout.ts'
-import { obstacleOf, ownLimits, partsOf, type Layout, type Terms } from './core/layout.ts'
+import { obstacleOf, partsOf, type Layout, type Terms } from './core/layout.ts'
 import { isNewIn, type OwnFiles } from './own-files.ts'
 import { kindOf } from './safe-paths.ts'
 import { filesOfUsers, namedFilesMax, type LeftCopy, type LostFiles, type UnseenFiles } from './views.ts'
@@ -58,32 +58,29 @@ function siblingsOf(copies: Pick<Copies, 'all'>, copy: string): string[] {
 }
 
 /**
- * The smallest `volume.bytesMax` with which the next start takes all files that were written in the copy into the
- * volume. Null if some may stay behind with any limit. As `fillVolume` in launch.ts says, those are the files outside own
- * directories, and those of a directory that was in the volume before.
+ * Whether the next start takes all files that were written in the copy into the volume. As `fillVolume` in launch.ts
+ * says, it leaves the files outside own directories, and those of a directory that was in the volume before.
  */
-export async function limitThatStores(
+export async function storesAllFiles(
   copies: Pick<Copies, 'all' | 'strayFiles' | 'writtenFiles'>,
   { copy, volume }: Used,
   terms: Terms,
-): Promise<number | null> {
+): Promise<boolean> {
   const { root: own, module } = ownDirectoriesOf(copy, terms)
   const inRoot = new Set(copies.writtenFiles(copy, Infinity))
   const isInModule = (file: string): boolean =>
     file.startsWith(`${module?.directory}/`) && !file.startsWith(`${module?.directory}/node_modules/`)
   const ownerOf = (file: string): OwnFiles | null => (inRoot.has(file) ? own : isInModule(file) ? module : null)
-  let bytes = 0
   for (const owner of new Set((await copies.strayFiles(copy, Infinity)).map(ownerOf))) {
-    if (owner === null || obstacleOf(owner, terms.bytesMax && Infinity, false) !== null) return null
+    if (owner === null || obstacleOf(owner) !== null) return false
     // A volume is on this node only while it is in use. Otherwise, the server's other copies show what it has held.
     const wasThere =
       kindOf(volume) === null
         ? siblingsOf(copies, copy).some((each) => partsOf(notesOf(each)).includes(owner.module))
         : !isNewIn(volume, owner.module)
-    if (wasThere) return null
-    bytes = Math.max(bytes, owner.bytes)
+    if (wasThere) return false
   }
-  return terms.bytesMax === null ? 0 : bytes / ownLimits.toEnter.share
+  return true
 }
 
 /** `code` is the next version's upload, or `installed` for a package that is not installed yet. */
@@ -111,7 +108,7 @@ export async function filesLostBy(
   const atRisk = await lostWith({})
   if (code === null || atRisk.length === 0) return { files: atRisk }
   const wasInstalled = notes.own?.directory !== ''
-  // The size of a package that is not installed yet is unknown, so the present one stands for it.
+  // The layout of a package that is not installed yet is unknown, so the present one stands for it.
   if (code === 'installed')
     return { files: await lostWith(wasInstalled ? layoutOf(copy, terms, held) : { isInVolume: true }) }
   const staged = copies.scratch()

@@ -55,7 +55,8 @@ export type UpdateQuery = {
   readonly upload: string | null
   /** Whether the cluster installs that upload's dependencies. */
   readonly installs?: boolean
-  readonly terms: Terms
+  /** A node of 0.13.0 applies the limits of feature level 12 unless `bytesMax` is null. */
+  readonly terms: Terms & { readonly bytesMax: null }
 }
 
 /** `startedWith` is the `volume.bytesMax` with which the server's process has started. `kept` is as in `UnseenFiles`. */
@@ -210,15 +211,8 @@ function hasCandidate(entry: RegistryEntry, { reachable, nodes }: PackageViewPar
   return nodes().some((node) => reachable(node.id as NodeId) && exclusion(node) === null)
 }
 
-/**
- * An own directory that is not in its server's volume. `module` is absent for the root. The obstacle `restart` means that
- * it fits since `volume.bytesMax` was raised, and enters the volume at the next start.
- */
-export type UnstoredCode = {
-  readonly module?: string | undefined
-  readonly bytes: number
-  readonly obstacle: 'bytes' | 'paths' | 'link' | 'restart'
-}
+/** An own directory that is not in its server's volume. `module` is absent for the root. */
+export type UnstoredCode = { readonly module?: string | undefined; readonly obstacle: 'paths' | 'link' }
 
 export const readUnstoredCode: RpcMethod<{ server: ServerName }, UnstoredCode | null> = {
   name: 'packages.unstored-code',
@@ -231,6 +225,6 @@ export const readUnstoredCode: RpcMethod<{ server: ServerName }, UnstoredCode | 
 export type KeepingLimits = {
   /** Selects the same copy again. */
   readonly startedWith: number
-  /** From this limit on, all of the files move into the volume. Null if some never do. */
-  readonly storedFrom: number | null
+  /** 0 if all of the files move into the volume with any limit, and null if some never do. */
+  readonly storedFrom: 0 | null
 }

@@ -5,7 +5,6 @@
  * Replica records name no version, and keep the listings of earlier ones, so they are used only where no report can be
  * expected.
  */
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { isPersonal } from '../../../model/server/credential-references.ts'
 import { causeOf, type Replica } from '../../../model/server/replica.ts'
 import type { ReplicaIndex } from '../../../model/server/replica-table.ts'
@@ -66,8 +65,7 @@ export class Fallbacks {
   /** What a change records about the version that it replaces. */
   outcomeOf(entry: RegistryEntry): Pick<Change, 'isServing' | 'startFailure'> {
     const isServing = this.hasRun(entry)
-    const isRecorded = !isServing && this.#registry.state.featureLevel >= levelOf.startFailures
-    const startFailure = isRecorded ? this.#startFailureOf(entry) : null
+    const startFailure = isServing ? null : this.#startFailureOf(entry)
     return { isServing, ...(startFailure && { startFailure }) }
   }
 

@@ -1,4 +1,3 @@
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import { boundToNode, hostFolderNote } from '../../../model/server/host-folders.ts'
 import { levelNeededBy } from '../../../model/server/key-levels.ts'
@@ -85,7 +84,6 @@ export class Revisions {
   }
 
   async patched(name: string, given: Entry, flags: Flags): Promise<Revision> {
-    if (flags.quick === true) await this.#registry.state.requireLevel(levelOf.quickRollouts, 'a quick rollout')
     const entry = this.registered(name, flags.ifRevision)
     const patch = spreadsUsers(entry.policy) ? withoutSpread(given) : given
     const notes = patch === given ? [] : [endOfSpread]

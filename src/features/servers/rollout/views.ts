@@ -29,7 +29,7 @@ export function rolloutViewOf(
 /** What a node says about the replacement of its own process. */
 export type Replacement = {
   readonly state: 'none' | 'starting' | 'draining' | 'failed'
-  /** Whether a replaced process still takes more than the calls of its sessions. A node of 0.12.0 does not say. */
+  /** Whether a replaced process still takes more than the calls of its sessions. */
   readonly isMovingUsers?: boolean
   /** Its active users, and how many of them are about to get a new process. */
   readonly users?: { readonly active: number; readonly due: number }

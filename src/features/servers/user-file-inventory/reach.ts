@@ -33,14 +33,14 @@ export function stillReaches(
   const bytesMax = after.volume?.bytesMax
   if (bytesMax === before.volume?.bytesMax) return true
   if (bytesMax === undefined || limits === undefined) return false
-  return bytesMax === limits.startedWith || bytesMax >= (limits.storedFrom ?? Infinity)
+  return bytesMax === limits.startedWith || limits.storedFrom !== null
 }
 
-/** Whether another package's next start takes the files into the volume, provided that its own code fits there. */
+/** Whether another package's next start takes the files into the volume, provided that its own code can run from there. */
 export function mayStore({ storedFrom }: KeepingLimits, before: ConfiguredServer, after: ConfiguredServer): boolean {
   if (before.trustDomain !== after.trustDomain || !hasSharedVolume(before) || !hasSharedVolume(after)) return false
-  const { package: code, link, volume } = after
-  return Boolean(code) && sameValue(before.link, link) && (volume?.bytesMax ?? 0) >= (storedFrom ?? Infinity)
+  const { package: code, link } = after
+  return Boolean(code) && sameValue(before.link, link) && storedFrom !== null
 }
 
 /** Whether the server keeps its copy of the package for now, and gets another at its next start. */

@@ -27,7 +27,7 @@ type CaptureOptions = {
   readonly image: Image
   readonly hashes: ChunkHashes
   /** Null while a node of the cluster may not know placeholders. */
-  readonly shipped: ShippedFiles | null
+  readonly shipped: ShippedFiles
   /** Null if no process is running. */
   readonly processes: Processes | null
   readonly bytesMax: number
@@ -111,7 +111,7 @@ export class Capture {
   }
 
   async #recordIfShipped(found: FoundFile, tick: bigint): Promise<void> {
-    if (!(await this.#options.shipped?.has(found))) return
+    if (!(await this.#options.shipped.has(found))) return
     const entry = placeholderOf(found.mode)
     this.#read.set(found.path, { found, entry, ...knownOf(found, entry, tick), dataBytes: 0 })
   }

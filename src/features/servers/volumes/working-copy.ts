@@ -4,7 +4,6 @@
  * since as the next one. Checkpoints, merges and `settle` must not run concurrently.
  */
 import type { BlobStore } from '../../../blobs/store.ts'
-import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { VolumeSettings } from '../../../model/server/volume.ts'
 import { acrossElection } from '../../../state/across-election.ts'
@@ -200,7 +199,7 @@ export class WorkingCopy {
    * Commits the directory's changes, and returns whether there were any. `captured` is called once writing may go on.
    */
   async checkpoint(writer: number, captured?: () => void): Promise<boolean> {
-    const { name, directory, state, blobs, clock } = this.#options
+    const { name, directory, blobs, clock } = this.#options
     if ((await this.#survey.differences()).size === 0) return false
     const capture = new Capture({
       name,
@@ -208,7 +207,7 @@ export class WorkingCopy {
       survey: this.#survey,
       image: this.#image,
       hashes: this.#hashes,
-      shipped: state.featureLevel >= levelOf.codeOutsideCheckpoints ? this.#shipped : null,
+      shipped: this.#shipped,
       processes: this.#processes,
       bytesMax: this.#settings.bytesMax,
       storedBytes: Math.max(this.#storedBytes, this.#survey.usageWith(new Map()).bytes),

@@ -7,11 +7,11 @@ import { noteNeed, type LevelNeeds } from './level-needs.ts'
 import type { Definition, StepDefinition } from './schema.ts'
 import { stepsOf } from './uses.ts'
 
-/** A dot names a nested key that is newer than its parent, as in `{ 'retry.when': 13 }`. */
+/** A dot names a nested key that is newer than its parent, as in `{ 'retry.when': 14 }`. */
 type KeyLevels<Part> = { readonly [Key in keyof Part | `${string}.${string}`]?: SyntaxLevel }
 
 const workflowKeys: KeyLevels<Definition> = {}
-const stepKeys: KeyLevels<StepDefinition> = { 'model.truncate': 13 }
+const stepKeys: KeyLevels<StepDefinition> = {}
 
 export function needsOfKeys(definition: Definition): LevelNeeds {
   const needs: LevelNeeds = new Map()

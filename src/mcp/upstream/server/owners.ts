@@ -41,7 +41,7 @@ export type Owner = {
   readonly home?: string | undefined
 }
 
-export type OwnerFacts = Pick<ServerOptions, 'server' | 'version' | 'clients' | 'featureLevel'> & {
+export type OwnerFacts = Pick<ServerOptions, 'server' | 'version' | 'clients'> & {
   /** Set for an account, which has no main process. It is the owner of the user's own process. */
   readonly ofAccount: Owner | undefined
 }
@@ -78,7 +78,7 @@ export function ownerKeyOf(facts: OwnerFacts, sharing: Sharing, call: Call, isMo
 const isOfWholeUser = (kind: OwnerKind): boolean => kind !== 'session' && kind !== 'run'
 
 function ownerKindOf(
-  { clients, featureLevel }: OwnerFacts,
+  { clients }: OwnerFacts,
   sharing: Sharing,
   { context, client, modernHeaders }: Call,
   session: Pick<ClientSession, 'capabilities'> | null,
@@ -90,7 +90,7 @@ function ownerKindOf(
     isRunWithOwnSession: context?.workflow?.hasOwnSession === true,
     isModern: modernHeaders !== undefined,
   }
-  return ownerOf(sharing, caller, featureLevel?.() ?? Infinity)
+  return ownerOf(sharing, caller)
 }
 
 function sessionlessKeyOf({ keepsSessionState }: Sharing, context: RequestContext | undefined): string {

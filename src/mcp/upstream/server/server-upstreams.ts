@@ -68,7 +68,6 @@ export type ServerOptions = Omit<LoopSettings, 'ping'> & {
   readonly programs: Programs
   readonly clients: Clients
   readonly toolPins?: ToolPins | undefined
-  readonly featureLevel?: (() => number) | undefined
   /** The links of processes that have this sandbox home. */
   linksWith(home: string): LinkSource
   /** Set for a plain HTTP API, whose endpoints each need their own. */

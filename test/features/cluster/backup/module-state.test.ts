@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { readdirSync } from 'node:fs'
 import { expect, it, onTestFinished } from 'vitest'
+import { lowestFeatureLevel } from '../../../../src/model/cluster/feature-level.ts'
 import { makeConfiguration } from '../../../../src/cluster/raft/configuration.ts'
 import { checkedFrom, encodeBeginning, setChecksum } from '../../../../src/cluster/storage/snapshot-record.ts'
 import { restoredImage } from '../../../../src/features/cluster/backup/core/restored-image.ts'
@@ -80,5 +81,5 @@ it('keeps the data key through restore and recover, and refuses another secret u
   expect((await restore('other', 'o', '--discard-secrets', '--voters', 'n1,n2')).stderr).toMatch(
     /n2 .*--discard-secrets/,
   )
-  expect((await stored('other')).facts).toMatchObject({ featureLevel: 12, sealedSecrets: false })
+  expect((await stored('other')).facts).toMatchObject({ featureLevel: lowestFeatureLevel, sealedSecrets: false })
 })

@@ -89,7 +89,7 @@ it('stays held by the key of "install" for a member, and names that key at any l
   for (const peer of [n2, n3]) levels.peerConnected(peer, { featureLevel: supportedFeatureLevel })
   for (const node of [n2, 'removed']) put(node)
   await levels.reconcile(5000)
-  await expect(write()).rejects.toThrow('level 12: wait for "quorate install" on n2, or')
+  await expect(write()).rejects.toThrow(`level ${lowestFeatureLevel}: wait for "quorate install" on n2, or`)
   commit(pack([2, null, 2, installKeys.hold(n2), null]))
   await levels.reconcile(5000)
   expect([levels.current, levels.warnings()]).toEqual([supportedFeatureLevel, []])

@@ -11,11 +11,10 @@ import { prepareLaunch } from '../../../../src/features/servers/packages/launch.
 import {
   filesLostBy,
   leftCopies,
-  limitThatStores,
+  storesAllFiles,
   unseenFiles,
 } from '../../../../src/features/servers/packages/stored-files.ts'
 import { exclusionOf } from '../../../../src/features/servers/volumes/core/exclusions.ts'
-import { levelOf } from '../../../../src/model/cluster/feature-level.ts'
 import { realClock } from '../../../../src/std/clock.ts'
 import { sha256Hex } from '../../../../src/std/hash.ts'
 import { directoryWith, tarOf } from './archives.ts'
@@ -38,7 +37,6 @@ export class LaunchBed {
   /** False leaves the files as releases up to 0.10.0 did, which moved no module of an upload into the volume. */
   storesModules = true
   bytesMax = bytesMax
-  featureLevel: number = levelOf.codeOutsideCheckpoints
   volume: string
   /** The directory from which the running version finds `node_modules`. */
   root: string
@@ -53,19 +51,18 @@ export class LaunchBed {
   /** With an account, the server has a volume for each user. */
   account: string | undefined
 
-  constructor(featureLevel?: number) {
-    this.featureLevel = featureLevel ?? this.featureLevel
+  constructor() {
     this.#newNode()
   }
 
   async start(version: Version): Promise<void> {
     const { server, runnable } = this.#definitionOf(version)
-    const ports = { copies: this.#copies, volumeOf: () => this.volume, onCopied() {}, state: this, log: { warn() {} } }
+    const ports = { copies: this.#copies, volumeOf: () => this.volume, onCopied() {}, log: { warn() {} } }
     const launch = await prepareLaunch(server, runnable, ports)
     const link = { ...server.link, env: { ...server.link.env, QUORATE_VOLUME: this.volume } }
     const located = await launch.locate({ server: { ...server, account: this.account }, link }, { hasFailed: false })
     this.#isExcluded = exclusionOf(launch.server.volume.exclude)
-    this.#terms = termsOf(server, this.featureLevel)
+    this.#terms = termsOf(server)
     this.#copy = path.dirname(located.package.directory)
     this.located = located
     this.root = version.installed ? located.package.directory : located.cwd
@@ -123,13 +120,13 @@ export class LaunchBed {
 
   plan(version: Version) {
     const { server, runnable } = this.#definitionOf(version)
-    const next = { code: version.installed ? 'installed' : runnable.archive, terms: termsOf(server, this.featureLevel) }
+    const next = { code: version.installed ? 'installed' : runnable.archive, terms: termsOf(server) }
     return filesLostBy(this.#copies, { copy: this.#copy, volume: this.volume, volumes: [this.volume] }, next)
   }
 
-  /** The smallest limit with which the next start takes the written files into the volume. */
-  limitThatStores(): Promise<number | null> {
-    return limitThatStores(this.#copies, { copy: this.#copy, volume: this.volume }, this.#terms)
+  /** Whether the next start takes the written files into the volume. */
+  storesAllFiles(): Promise<boolean> {
+    return storesAllFiles(this.#copies, { copy: this.#copy, volume: this.volume }, this.#terms)
   }
 
   /** The texts of the files that `server show` names in earlier copies. */

@@ -66,7 +66,7 @@ describe('a generated history', () => {
       const withOwn = (version: Version, files: object): Version =>
         isOwnInstalled ? { ...version, dependencies: { ...version.dependencies, ...files } } : withFiles(version, files)
       const plain = withOwn(first, { [inOwn[2]]: 'seed' })
-      const tooLarge = { [path.join(own, 'bundle')]: 'x'.repeat(bytesMax * 0.6) }
+      const large = { [path.join(own, 'bundle')]: 'x'.repeat(bytesMax * 2) }
       const nextVersion = (step: number): Version => {
         const files = pick([
           { [path.join(own, 'new.js')]: `code ${step}` },
@@ -74,7 +74,7 @@ describe('a generated history', () => {
           { [path.join(own, 'data')]: 'a file' },
           { [inOwn[0]]: 'from a test run' },
           { [path.join(own, 'bundle')]: 'x'.repeat(bytesMax * 0.4) },
-          tooLarge,
+          large,
           workspaceLink,
           {},
         ])
@@ -83,7 +83,7 @@ describe('a generated history', () => {
         return { ...next, dependencies: upgraded && { ...next.dependencies, ...upgraded }, env: pick([{}, told]) }
       }
 
-      const bed = new LaunchBed(pick([12, 13, 13]))
+      const bed = new LaunchBed()
       bed.storesModules = pick([false, true, true])
       const versions = [pick([plain, plain, plain, nextVersion(0)])]
       const written = new Map<string, string>()
@@ -108,7 +108,7 @@ describe('a generated history', () => {
         history.push(`${event}: ${Object.keys(next.files).slice(5).join()} ${next.env?.CACHE_DIR ?? ''}`)
         const planned = await bed.forecast(next)
         if (event === 'move') bed.move()
-        if (event === 'upgrade') Object.assign(bed, { storesModules: true, featureLevel: 13 })
+        if (event === 'upgrade') bed.storesModules = true
         await bed.start(next)
         if (event === 'failed update') await bed.start(current)
         else versions.push(next)
@@ -232,7 +232,7 @@ describe('an update of a server whose data is beside its code', () => {
 
   it.each([
     ['names the volume', { ...script, env: told }],
-    ['is too large to enter a volume', withFiles(script, { bundle: 'x'.repeat(bytesMax * 0.4) })],
+    ['is larger than the volume', withFiles(script, { bundle: 'x'.repeat(bytesMax * 2) })],
   ])('finds the data although the version %s', async (_, next) => {
     const bed = await bedWithData()
     expect(await bed.forecast(next)).toEqual([])
@@ -317,99 +317,30 @@ describe('an update of a server whose data is beside its code', () => {
   })
 })
 
-describe('a higher limit for a server whose code is too large for its volume at feature level 12', () => {
-  const bundle = 'x'.repeat(bytesMax * 0.6)
-  const large = withFiles(script, { bundle })
-  const inModule = { [`${memory}/bundle`]: bundle }
-
-  it.each([
-    ['an upload', large, 'notes.db'],
-    ['a module', withFiles(published, inModule), `${memory}/notes.db`],
-    [
-      'a package',
-      { ...withFiles(published, inModule), command: ['npx', 'memory'], installed: memory },
-      `${memory}/notes.db`,
-    ],
-  ])('keeps the files of %s from exactly the predicted limit', async (_, version, file) => {
-    for (const [offset, text] of [
-      [-1, null],
-      [0, 'mine'],
-    ] as const) {
-      const bed = new LaunchBed(12)
-      await bed.start(version)
-      bed.write(file, 'mine')
-      bed.bytesMax = (await bed.limitThatStores()) + offset
-      await bed.start(version)
-      expect(bed.read(file)).toBe(text)
-    }
-  })
-
-  it.each([
-    ['an upload', large, 'notes.db'],
-    ['a module', withFiles(published, inModule), `${memory}/notes.db`],
-  ])('keeps the files of %s if a larger version runs first and is rolled back', async (_, version, file) => {
-    const bed = new LaunchBed(12)
-    await bed.start(version)
-    bed.write(file, 'mine')
-    bed.bytesMax = await bed.limitThatStores()
-    await bed.start(withFiles(version, { [path.join(path.dirname(file), 'more')]: bundle }))
-    expect([bed.read(file), await bed.leftTexts()]).toEqual([null, ['mine']])
-    await bed.start(version)
-    expect([bed.read(file), await bed.leftTexts()]).toEqual(['mine', []])
-  })
-
-  it('is advised for a module that was unpacked by release 0.10.0', async () => {
-    const bed = new LaunchBed(12)
-    for (const storesModules of [false, true]) {
-      bed.storesModules = storesModules
-      await bed.start(withFiles(published, inModule))
-    }
-    expect(bed.unstoredCode()).toMatchObject({ module: '@scope/memory', obstacle: 'bytes' })
-  })
-
-  it("is advised and predicted for a module in a user's layer, also while the user's volume is not in use", async () => {
-    const bed = new LaunchBed(12)
-    await bed.start(withFiles(published, inModule))
-    const unstored = bed.unstoredCode()
+describe('a server whose code is outside its volume', () => {
+  it("names a module that cannot enter the volume, also in a user's layer", async () => {
+    const bed = new LaunchBed()
+    await bed.start(withFiles(published, { [`${memory}/outside`]: '-> ../../store/index.js' }))
+    expect(bed.unstoredCode()).toEqual({ module: '@scope/memory', obstacle: 'link' })
     bed.addLayer()
-    bed.write(`${memory}/notes.db`, 'mine')
-    expect(bed.unstoredCode()).toEqual(unstored)
-    expect(await bed.limitThatStores()).toBe(4 * unstored.bytes)
-    fs.rmSync(bed.volume, { recursive: true })
-    expect(await bed.limitThatStores()).toBe(4 * unstored.bytes)
+    expect(bed.unstoredCode()).toEqual({ module: '@scope/memory', obstacle: 'link' })
   })
 
-  it.each([undefined, 'ada'])('is not needed once the level has risen (user: %s)', async (account) => {
-    const bed = Object.assign(new LaunchBed(12), { account })
-    await bed.start(large)
+  it('promises to store its files, unless a dependency has written one too', async () => {
+    const bed = new LaunchBed()
+    await bed.start({ ...script, env: told })
     bed.write('notes.db', 'mine')
-    bed.featureLevel = 13
-    await bed.start(large)
-    bed.move()
-    await bed.start(large)
-    expect(bed.read('notes.db')).toBe('mine')
-  })
-
-  it('promises nothing if a dependency has written a file too', async () => {
-    const bed = new LaunchBed(12)
-    await bed.start(large)
-    for (const file of ['notes.db', 'node_modules/store/store.db']) bed.write(file, 'mine')
-    expect(await bed.limitThatStores()).toBeNull()
+    expect(await bed.storesAllFiles()).toBe(true)
+    bed.write('node_modules/store/store.db', 'mine')
+    expect(await bed.storesAllFiles()).toBe(false)
   })
 
   it('promises nothing if the volume has older files of the same directory', async () => {
-    const bed = new LaunchBed(12)
-    for (const [limit, text] of [
-      [10 * bytesMax, 'older'],
-      [bytesMax, 'newer'],
-    ] as const) {
-      bed.bytesMax = limit
-      await bed.start(large)
-      bed.write('notes.db', text)
-    }
-    expect(await bed.limitThatStores()).toBeNull()
-    bed.bytesMax = 10 * bytesMax
-    await bed.start(large)
-    expect(bed.read('notes.db')).toBe('older')
+    const bed = new LaunchBed()
+    await bed.start({ ...script, env: told })
+    bed.write('notes.db', 'newer')
+    fs.mkdirSync(`${bed.volume}/.package/main`, { recursive: true })
+    fs.writeFileSync(`${bed.volume}/.package/main/notes.db`, 'older')
+    expect(await bed.storesAllFiles()).toBe(false)
   })
 })

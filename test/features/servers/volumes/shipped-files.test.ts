@@ -6,19 +6,17 @@ import path from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { expect, it } from 'vitest'
 import { placeInVolume, putInVolume } from '../../../../src/features/servers/packages/own-files.ts'
-import { levelOf } from '../../../../src/model/cluster/feature-level.ts'
 import { directoryWith } from '../packages/archives.ts'
 import { contentOf, MiB, result, setUp } from './volume-harness.ts'
 
 const model = randomBytes(MiB).toString('hex')
 const first = { 'main.js': 'code 1', 'model.bin': model, 'notes.json': 'seed', 'todo.txt': 'seed', 'run.sh': 'true' }
 
-function setUpAt(level: number) {
+function setUpWithCode() {
   const bed = setUp()
-  bed.raiseLevel(level)
   /** Starts a process of that version on a node that has never had the volume. */
-  async function start(at: number, files: Record<string, string>, bytesMax = MiB) {
-    const server = await bed.boot(at).attach({ bytesMax }, undefined, { becomesReady: false })
+  async function start(at: number, files: Record<string, string>) {
+    const server = await bed.boot(at).attach({ bytesMax: MiB }, undefined, { becomesReady: false })
     const copy = directoryWith(Object.fromEntries(Object.entries(files).map(([name, text]) => [`own/${name}`, text])))
     await putInVolume({ copy }, { directory: '', paths: Object.keys(files) }, server.dir, files['main.js'])
     server.attached.processReady()
@@ -26,8 +24,8 @@ function setUpAt(level: number) {
     const texts = () => Object.fromEntries(Object.entries(contentOf(main)).map(([name, text]) => [name, text.slice(4)]))
     return { ...server, texts, at: (name) => path.join(main, name) }
   }
-  async function withWrites(bytesMax?: number) {
-    const server = await start(0, first, bytesMax)
+  async function withWrites() {
+    const server = await start(0, first)
     const outcome = await server.call(() => {
       fs.writeFileSync(server.at('notes.json'), 'mine')
       fs.writeFileSync(server.at('created'), 'mine')
@@ -43,7 +41,7 @@ function setUpAt(level: number) {
 const written = { 'main.js': 'code 1', 'model.bin': model, 'notes.json': 'mine', 'run.sh': 'true', created: 'mine' }
 
 it('stores no code, even if that is larger than the volume, and brings back every change', async () => {
-  const { start, withWrites, record } = setUpAt(levelOf.codeOutsideCheckpoints)
+  const { start, withWrites, record } = setUpWithCode()
   await withWrites()
   expect(record().layers.reduce((sum, { bytes }) => sum + bytes, 0)).toBeLessThan(10_000)
   const next = await start(1, first)
@@ -54,20 +52,20 @@ it('stores no code, even if that is larger than the volume, and brings back ever
 })
 
 it('gives a restored volume the code of another version', async () => {
-  const { start, withWrites } = setUpAt(levelOf.codeOutsideCheckpoints)
+  const { start, withWrites } = setUpWithCode()
   await withWrites()
   const next = await start(1, { 'main.js': 'code 2', 'notes.json': 'test data', 'todo.txt': 'test data' })
   expect(next.texts()).toEqual({ 'main.js': 'code 2', 'notes.json': 'mine', created: 'mine' })
 })
 
 it('counts a shipped file toward the limit once the server has changed it', async () => {
-  const server = await setUpAt(levelOf.codeOutsideCheckpoints).withWrites()
+  const server = await setUpWithCode().withWrites()
   const { error } = await server.call(() => fs.appendFileSync(server.at('model.bin'), 'x'))
   expect(error.message).toContain('ask an admin to run `quorate server update s --set volume.bytesMax=5MiB`')
 })
 
 it('exports no code, and an import brings back each shipped file that it lacks', async () => {
-  const { start, withWrites, download, upload } = setUpAt(levelOf.codeOutsideCheckpoints)
+  const { start, withWrites, download, upload } = setUpWithCode()
   await withWrites()
   const archive = await buffer((await download()).parts)
   const names = execFileSync('tar', ['-t'], { input: archive, encoding: 'utf8' }).split('\n')
@@ -80,18 +78,8 @@ it('exports no code, and an import brings back each shipped file that it lacks',
   expect((await start(1, first)).texts()).toEqual({ ...written, 'todo.txt': 'seed' })
 })
 
-it('stores the code while an earlier release may restore it, and drops it once the level has risen', async () => {
-  const { start, withWrites, record, raiseLevel } = setUpAt(levelOf.codeOutsideCheckpoints - 1)
-  const server = await withWrites(8 * MiB)
-  expect(record().bytes).toBeGreaterThan(2 * MiB)
-  raiseLevel(levelOf.codeOutsideCheckpoints)
-  await server.end()
-  expect(record().bytes).toBeLessThan(10_000)
-  expect((await start(1, first)).texts()).toEqual(written)
-})
-
 it('stores a shipped file like any other if the server has damaged the list of them', async () => {
-  const { start, moved } = setUpAt(levelOf.codeOutsideCheckpoints)
+  const { start, moved } = setUpWithCode()
   const server = await start(0, { 'main.js': 'code 1' })
   await server.write('.package/code.json', '{"shipped": 1}')
   expect((await moved())['.package/main/main.js']).toMatch(/ code 1$/)

@@ -6,22 +6,17 @@
  * A directory moves into the volume if it can run from there, and the server's definition does not tell the server
  * where its volume is. Once it is there, it may hold data, so it stays there for every later version that can run from there.
  */
-import { levelOf } from '../../../../model/cluster/feature-level.ts'
 import type { ConfiguredServer } from '../../../../model/server/configured-server.ts'
 import { refersToVolume } from '../../../../model/server/volume.ts'
 import type { Command } from '../modules.ts'
 import type { OwnFiles } from '../own-files.ts'
 
-/** `isTold`: the entry refers to `${QUORATE_VOLUME}`. `bytesMax` is null once checkpoints no longer hold the code. */
-type VolumeTerms = { readonly bytesMax: number | null; readonly isTold: boolean }
+/** What an entry contributes. `isTold`: it refers to `${QUORATE_VOLUME}`. `command` is set for an upload, whose modules can move. */
+export type Terms = { readonly isTold: boolean; readonly command: Command | null }
 
-/** What an entry contributes. `command` is set for an upload, whose modules can move. */
-export type Terms = VolumeTerms & { readonly command: Command | null }
-
-export function termsOf({ link, volume, package: code }: ConfiguredServer, featureLevel: number): Terms {
+export function termsOf({ link, package: code }: ConfiguredServer): Terms {
   const hasModules = link.kind === 'stdio' && code?.upload !== undefined
   return {
-    bytesMax: featureLevel >= levelOf.codeOutsideCheckpoints ? null : (volume?.bytesMax ?? 0),
     isTold: refersToVolume(link),
     command: hasModules ? { command: link.command, args: link.args, cwd: link.cwd } : null,
   }
@@ -30,23 +25,17 @@ export function termsOf({ link, volume, package: code }: ConfiguredServer, featu
 /** What lives in the volume: the package's or upload's root, and packages below an upload's `node_modules`. */
 export type Layout = { readonly isInVolume?: boolean; readonly modules?: readonly OwnFiles[] }
 
-/** `share` is the part of `volume.bytesMax` that the code may take while checkpoints hold it. */
-export const ownLimits = { toEnter: { paths: 5000, share: 1 / 4 }, toStay: { paths: 40_000, share: 1 / 2 } } as const
+/** The most files and folders that an own directory in a volume may have. */
+export const ownPathsMax = 40_000
 
-export function livesInVolume(own: OwnFiles, { bytesMax, isTold }: VolumeTerms, isThere: boolean): boolean {
-  return (isThere || !isTold) && obstacleOf(own, bytesMax, isThere) === null
+export function livesInVolume(own: OwnFiles, { isTold }: Terms, isThere: boolean): boolean {
+  return (isThere || !isTold) && obstacleOf(own) === null
 }
 
-/** What keeps a directory out of the volume. The size comes last, because a larger volume would cure it. */
-export function obstacleOf(
-  own: OwnFiles,
-  bytesMax: number | null,
-  isThere: boolean,
-): 'link' | 'paths' | 'bytes' | null {
-  const { paths, share } = isThere || bytesMax === null ? ownLimits.toStay : ownLimits.toEnter
+/** What keeps a directory out of the volume. */
+export function obstacleOf(own: OwnFiles): 'link' | 'paths' | null {
   if (!own.isMovable) return 'link'
-  if (own.paths.length > paths) return 'paths'
-  return bytesMax !== null && own.bytes > bytesMax * share ? 'bytes' : null
+  return own.paths.length > ownPathsMax ? 'paths' : null
 }
 
 /** A module's name, or undefined for the root. */

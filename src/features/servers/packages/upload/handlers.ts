@@ -2,7 +2,6 @@
 import { randomUUID } from 'node:crypto'
 import path from 'node:path'
 import type { BlobStore } from '../../../../blobs/store.ts'
-import { levelOf } from '../../../../model/cluster/feature-level.ts'
 import { callerKeys } from '../../../../model/identity/caller.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import type { OperationRegistry } from '../../../../operations/registry.ts'
@@ -62,7 +61,7 @@ export function handleUploads(operations: OperationRegistry, parts: UploadParts)
         const upload = {
           digest: stored.key.slice(uploadPrefix.length),
           bytes: stored.bytes,
-          ...(state.featureLevel >= levelOf.uploadedFolders && { fingerprint: contentHash }),
+          fingerprint: contentHash,
         }
         unpin = blobs.pin([stored.key])
         await blobs.replicate(stored)

@@ -34,10 +34,7 @@ export const serverUpload = defineOperation({
   output: () =>
     z.object({
       digest: z.string().describe('The same for the same content, whatever the format of the archive.'),
-      fingerprint: z
-        .string()
-        .optional()
-        .describe('A hash of the paths and bytes of its files. Absent below feature level 13.'),
+      fingerprint: z.string().describe('A hash of the paths and bytes of its files.'),
       bytes: z.int().describe('The size of the stored archive.'),
       files: z.int(),
       warnings: z.array(z.string()).describe('What is likely to keep the server from working, or to expose a secret.'),

@@ -22,7 +22,7 @@ export type Rollout = {
   readonly steps: readonly Step[]
   /** The new version's placement is in force, restricted to `targets`. */
   readonly isPlaced: boolean
-  /** It ignores the entry's `parallel`, `healthyMs` and `drainMs`, and always rolls back after a failure. From level 13. */
+  /** It ignores the entry's `parallel`, `healthyMs` and `drainMs`, and always rolls back after a failure. */
   readonly isQuick?: true
 }
 

@@ -104,7 +104,7 @@ type Upload = { readonly digest: string; readonly bytes: number }
 /**
  * A digest also depends on permissions and on zlib, so `apply` compares a folder with the `fingerprint`, which is the
  * upload's content hash. It is no key of an entry, because an operator could then pass off their own code as the folder
- * that an admin applies. Only from `levelOf.uploadedFolders`.
+ * that an admin applies. An upload from before 0.13.0 has none.
  */
 type Fingerprint = { readonly fingerprint?: string }
 type SentUpload = Upload & Fingerprint & { readonly by: string }

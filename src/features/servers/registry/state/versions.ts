@@ -100,11 +100,11 @@ export type Change = {
   readonly by: string | null
   /** False applies the change to all replicas at once. */
   readonly isGated: boolean
-  /** For its rollout. Only from `levelOf.quickRollouts`. */
+  /** For its rollout. */
   readonly isQuick?: true
   /** The version in force has run. */
   readonly isServing: boolean
-  /** Why the current version cannot start, if it has never run. Only from `levelOf.startFailures`. */
+  /** Why the current version cannot start, if it has never run. */
   readonly startFailure?: RolloutFailure
 }
 
