@@ -3,10 +3,12 @@ import { KeyObject } from 'node:crypto'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { once } from 'node:events'
 import { createServer } from 'node:https'
+import { createServer as createTcpServer } from 'node:net'
 import { SubjectAlternativeNameExtension, X509CertificateGenerator } from '@peculiar/x509'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { ApiClient } from '../../src/api/client/client.ts'
 import { kvGet, kvPut } from '../../src/features/kv/operations.ts'
+import { serverUpload } from '../../src/features/servers/packages/upload/operations.ts'
 import { FakeNode, refuse, runAgainst } from '../cli/fake-node.ts'
 import { waitFor } from '../wait.ts'
 
@@ -68,7 +70,8 @@ describe('failover', () => {
   })
 })
 
-it('verifies TLS certificates, and knows that a failed handshake sent nothing', async () => {
+/** A node with TLS that begins each handshake after `delayMs`. */
+async function tlsNode(delayMs = 0) {
   const algorithm = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' }
   const keys = await crypto.subtle.generateKey(algorithm, true, ['sign', 'verify'])
   const extensions = [new SubjectAlternativeNameExtension([{ type: 'ip', value: '127.0.0.1' }])]
@@ -77,9 +80,42 @@ it('verifies TLS certificates, and knows that a failed handshake sent nothing', 
   ).toString('pem')
   const key = KeyObject.from(keys.privateKey).export({ type: 'pkcs8', format: 'pem' })
   const server = createServer({ key, cert }, (_, response) => response.end(JSON.stringify(written)))
-  onTestFinished(() => void server.close())
-  await once(server.listen(0, '127.0.0.1'), 'listening')
-  const url = `https://127.0.0.1:${server.address().port}`
+  const front = createTcpServer({ pauseOnConnect: true }, (socket) => {
+    const timer = setTimeout(() => server.emit('connection', socket), delayMs)
+    onTestFinished(() => (clearTimeout(timer), void socket.destroy()))
+  })
+  onTestFinished(() => void front.close())
+  await once(front.listen(0, '127.0.0.1'), 'listening')
+  return { url: `https://127.0.0.1:${front.address().port}`, cert }
+}
+
+async function deadUrl(): Promise<string> {
+  const node = await nodeThat({})
+  await node.close()
+  return node.url
+}
+
+it('waits for a node that is slow with its handshake, unless another one answers', { timeout: 60_000 }, async () => {
+  const [busy, frozen, up, dead] = await Promise.all([tlsNode(4000), tlsNode(600_000), tlsNode(), deadUrl()])
+  const lists = [[busy.url], [busy.url, dead], [dead, busy.url]]
+  const archive = (async function* () {})()
+  const results = await Promise.all([
+    ...lists.map((urls) => put(connect(urls, { ca: busy.cert }))),
+    connect([busy.url, dead], { ca: busy.cert }).call(serverUpload, { archive }),
+    put(connect([frozen.url, up.url], { ca: up.cert })),
+  ])
+  expect(results).toEqual(results.map(() => written))
+})
+
+it('names each address that has failed, and advises on the one that is up', async () => {
+  const [first, { url }, last] = await Promise.all([deadUrl(), tlsNode(), deadUrl()])
+  const { message } = await put(connect([first, url, last])).catch((error) => error)
+  for (const dead of [first, last]) expect(message).toContain(`${dead} has failed (connect ECONNREFUSED`)
+  expect(message).toContain(`cannot connect to ${url}; to trust a private CA`)
+})
+
+it('verifies TLS certificates, and knows that a failed handshake sent nothing', async () => {
+  const { url, cert } = await tlsNode()
   await expect(put(connect(url))).rejects.toMatchObject({
     code: 'timeout',
     cause: { code: 'DEPTH_ZERO_SELF_SIGNED_CERT' },

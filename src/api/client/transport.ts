@@ -1,8 +1,10 @@
 import { Readable } from 'node:stream'
-import type { Dispatcher } from 'undici'
-import { OperatingError } from '../../model/operating-error.ts'
+import { buildConnector, type Dispatcher } from 'undici'
+import { describeError, OperatingError } from '../../model/operating-error.ts'
+import type { Connector } from '../../net/http-client/direct-connection.ts'
 import { DirectPool } from '../../net/http-client/direct-pool.ts'
 import { openPool } from '../../net/http-client/http-pool.ts'
+import { isHandshakeTimeout, patientConnector } from '../../net/http-client/patient-connector.ts'
 import { proxyFor, type Environment } from '../../net/http-client/proxy-settings.ts'
 import { sendRequest } from '../../net/http-client/send-request.ts'
 import type { Sender } from '../../net/http-client/sender.ts'
@@ -19,6 +21,9 @@ import { proxyAdvice, proxyAdviceForStatus } from '../../net/http-client/proxy-a
  * connection was never established, the node itself answered 503 or lacks the operation, or the request changes
  * nothing.
  *
+ * A node that accepts a connection but is slow with the TLS handshake may be frozen, or only busy. So the other nodes are
+ * tried first, and then that one again, with a much longer limit.
+ *
  * Every failure is an OperatingError: the node's own, `timeout` if nothing was changed, or `outcome-unknown`.
  */
 export class Transport {
@@ -27,6 +32,8 @@ export class Transport {
   readonly #access = new Map<string, NodeAccess | undefined>()
   readonly #directPools = new Map<string, DirectPool>()
   readonly #otherPools = new Map<string, Dispatcher>()
+  /** The base URLs that get the long limit for a handshake. */
+  readonly #slow = new Set<string>()
   #isClosed = false
   /** The node that answered last comes first. */
   #urls: readonly string[]
@@ -71,9 +78,11 @@ export class Transport {
 
   /** Passes the body of a successful response to `read`. */
   async send<T>(request: TransportRequest, read: (body: Body) => T | Promise<T>): Promise<T> {
-    let failure: unknown
+    const failures = new Map<string, OperatingError>()
     let refusal: OperatingError | undefined
-    for (const url of this.#urls) {
+    const waiting = [...this.#urls]
+    for (const url of waiting) {
+      const wasPatient = this.#isPatientWith(url)
       let error: OperatingError
       try {
         const base = url.endsWith(mcpPath) ? (this.#bases.get(url) ?? (await this.#findBase(url, request))) : url
@@ -96,14 +105,23 @@ export class Transport {
         // The next request starts elsewhere, even if this one must not be repeated.
         this.#urls = [...this.#urls.filter((other) => other !== url), url]
         if (!(thrown instanceof OperatingError) || thrown.code !== 'timeout') throw thrown
-        // After a change of the CA, a node that is down must not hide why the others fail.
-        if (!isTlsFailure(failure)) failure = thrown
+        failures.set(url, thrown)
+        this.#slow.delete(url)
+        if (isHandshakeTimeout(thrown.cause) && !wasPatient && waiting.lastIndexOf(url) < this.#urls.length) {
+          this.#slow.add(url)
+          waiting.push(url)
+        }
         continue
       }
       throw error
     }
     // A node's own explanation helps more than a failed connection.
-    throw refusal ?? failure
+    throw refusal ?? failureOfAll(failures)
+  }
+
+  /** `url` may also be the base of a URL that ends in `/mcp`. */
+  #isPatientWith(url: string): boolean {
+    return this.#urls.length === 1 || this.#slow.has(url) || this.#slow.has(url + mcpPath)
   }
 
   async close(): Promise<void> {
@@ -117,16 +135,24 @@ export class Transport {
     const { ca } = this.#access.get(url) ?? this.#options
     const { origin } = new URL(url)
     if (this.#isClosed) throw new Error('the client is closed')
-    if (!isUpload(body) && proxyFor(origin, env) === null) {
+    const isDirect = proxyFor(origin, env) === null
+    const limits = {
+      connectTimeoutMs,
+      handshakeTimeoutMs: () => (this.#isPatientWith(url) ? handshakeTimeoutMs : connectTimeoutMs),
+    }
+    if (!isUpload(body) && isDirect) {
       const { acceptsFutureCa } = this.#options
       const direct =
         this.#directPools.get(url) ??
-        new DirectPool({ origin, host, ca, acceptsFutureCa, lookup: sharedLookup, connectTimeoutMs })
+        new DirectPool({ origin, host, ca, acceptsFutureCa, lookup: sharedLookup, ...limits })
       this.#directPools.set(url, direct)
       return direct
     }
-    const options = { connect: { timeout: connectTimeoutMs, ...trusting(ca) }, headersTimeout: 0, bodyTimeout: 0 }
-    const pool = this.#otherPools.get(url) ?? openPool(origin, options, env)
+    // A proxy makes the TCP connection itself, so only the handshake is left.
+    const connect = isDirect
+      ? patientConnector(buildConnector({ timeout: 0, allowH2: false, ...trusting(ca) }) as Connector, limits)
+      : { timeout: handshakeTimeoutMs, ...trusting(ca) }
+    const pool = this.#otherPools.get(url) ?? openPool(origin, { connect, headersTimeout: 0, bodyTimeout: 0 }, env)
     this.#otherPools.set(url, pool)
     if (!isUpload(body)) return pool
     // undici's own timeout starts again while an upload makes progress.
@@ -168,6 +194,7 @@ export class Transport {
         const ofProxy = proxyAdvice(url, this.#env, cause)
         const trustHint = access?.login?.trustHint ?? (this.#env['SUDO_UID'] === undefined ? undefined : sudoTrustHint)
         const hint =
+          (isHandshakeTimeout(cause) ? 'it accepts connections, so it may be overloaded or frozen' : undefined) ??
           tlsHint(cause, { ca: (access ?? this.#options).ca, trustHint }) ??
           localNetworkHint((cause as NodeJS.ErrnoException).code) ??
           (ofProxy === '' ? connectHint : undefined)
@@ -199,8 +226,21 @@ export class Transport {
 const sudoTrustHint =
   'to trust a private CA, name its certificate after sudo, which drops your variables: sudo env QUORATE_CA_FILE=FILE COMMAND'
 
-function isTlsFailure(failure: unknown): boolean {
-  return failure instanceof Error && failure.cause instanceof Error && tlsHint(failure.cause) !== undefined
+/**
+ * Names each node, and gives the advice for one. After a change of the CA, a node that is down must not hide why the
+ * others fail. Nor must it hide a busy one.
+ */
+function failureOfAll(failures: ReadonlyMap<string, OperatingError>): OperatingError {
+  const all = [...failures.values()]
+  const main =
+    all.find(({ cause }) => cause instanceof Error && tlsHint(cause) !== undefined) ??
+    all.find(({ cause }) => isHandshakeTimeout(cause)) ??
+    all.reduce((_, later) => later)
+  if (all.length === 1) return main
+  const others = [...failures].flatMap(([url, each]) =>
+    each === main ? [] : `${url} has failed (${describeError(each.cause ?? each)})`,
+  )
+  return new OperatingError('timeout', [...others, main.message].join('; '), { cause: main.cause })
 }
 
 export type TransportOptions = {
@@ -251,6 +291,7 @@ type Body = AsyncIterable<Uint8Array>
 
 const mcpPath = '/mcp'
 const connectTimeoutMs = 3000
+const handshakeTimeoutMs = 30_000
 /** Lists are paged, but a tool result can be large. */
 const responseBytesMax = 64 * 1024 * 1024
 

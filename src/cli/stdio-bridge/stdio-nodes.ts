@@ -69,6 +69,7 @@ export type NodeExchange = {
 const messageBytesMax = 16 * 1024 * 1024
 const refusalBytesMax = 64 * 1024
 const connectTimeoutMs = 3000
+const onlyNodeHandshakeMs = 30_000
 const probeLimitMs = 1500
 const drainCheckMs = 1000
 /** More than between nodes, because a ping costs a node an HTTP request, and it has many bridges. */
@@ -123,7 +124,7 @@ export class BridgedNodes {
         url,
         ca,
         tokens,
-        pool: poolFor(url, ca),
+        pool: poolFor(url, ca, urls.length === 1),
         probe: new NodeProbe(() => this.#askIfReady(node)),
         responsiveness: urls.length === 1 ? null : this.#responsivenessOf(node),
         delayed: new Map(),
@@ -364,9 +365,18 @@ const readiness: NodeRequest = {
   message: () => undefined,
 }
 
-function poolFor({ origin }: URL, ca: string | undefined): Sender {
+/** With no other node to turn to, it is better to wait for one that is slow with its TLS handshake. */
+function poolFor({ origin }: URL, ca: string | undefined, isOnly: boolean): Sender {
+  const timeout = isOnly ? onlyNodeHandshakeMs : connectTimeoutMs
   if (proxyFor(origin, process.env) === null)
-    return new DirectPool({ origin, host: undefined, ca, lookup: sharedLookup, connectTimeoutMs })
-  const options = { connect: { timeout: connectTimeoutMs, ...trusting(ca) }, headersTimeout: 0, bodyTimeout: 0 }
+    return new DirectPool({
+      origin,
+      host: undefined,
+      ca,
+      lookup: sharedLookup,
+      connectTimeoutMs,
+      handshakeTimeoutMs: () => timeout,
+    })
+  const options = { connect: { timeout, ...trusting(ca) }, headersTimeout: 0, bodyTimeout: 0 }
   return openPool(origin, options, process.env)
 }

@@ -20,6 +20,7 @@ import {
 } from './direct-connection.ts'
 import { connectorForThisMachine } from './future-certificate.ts'
 import { Greetings } from './greetings.ts'
+import { patientConnector, type ConnectLimits } from './patient-connector.ts'
 import type { OutgoingRequest, ResponseHandler, Sender } from './sender.ts'
 import { presenting, type ClientTls } from './trust.ts'
 
@@ -28,8 +29,9 @@ export type DirectPoolOptions = ClientTls & {
   /** The `Host` header of the requests, if it is not the origin's. The certificate must be valid for it. */
   readonly host: string | undefined
   readonly lookup: LookupFunction
-  /** Includes the lookup and the TLS handshake. */
+  /** Includes the lookup, and the TLS handshake unless that has a limit of its own. */
   readonly connectTimeoutMs: number
+  readonly handshakeTimeoutMs?: ConnectLimits['handshakeTimeoutMs'] | undefined
   /** How long a connection may be idle if the server does not say. Default: 4 s. */
   readonly keepAliveMs?: number | undefined
   /** See future-certificate.ts. */
@@ -136,20 +138,22 @@ export class DirectPool implements Sender, ConnectionOwner {
 }
 
 function settingsOf(options: DirectPoolOptions): ConnectionSettings {
-  const { origin, host, lookup, connectTimeoutMs, keepAliveMs = 4000, acceptsFutureCa } = options
+  const { origin, host, lookup, connectTimeoutMs, handshakeTimeoutMs, keepAliveMs = 4000, acceptsFutureCa } = options
   const { protocol, hostname } = new URL(origin)
   const name = withoutPort(host || hostname)
-  const connecting = { timeout: connectTimeoutMs, lookup, allowH2: false, ...presenting(options) }
+  const timeout = handshakeTimeoutMs === undefined ? connectTimeoutMs : 0
+  const connecting = { timeout, lookup, allowH2: false, ...presenting(options) }
   const isTls = protocol === 'https:'
+  const connect =
+    isTls && acceptsFutureCa === true
+      ? connectorForThisMachine(connecting, name, options.ca ?? '')
+      : (buildConnector(connecting) as Connector)
   return {
     origin,
     keepAliveMs,
     // TLS allows no IP address as the server's name.
     servername: isTls && isIP(name) === 0 ? name : undefined,
-    connect:
-      isTls && acceptsFutureCa === true
-        ? connectorForThisMachine(connecting, name, options.ca ?? '')
-        : (buildConnector(connecting) as Connector),
+    connect: handshakeTimeoutMs ? patientConnector(connect, { connectTimeoutMs, handshakeTimeoutMs }) : connect,
   }
 }
 
