@@ -24,6 +24,7 @@ export type SectionValues = {
   readonly policies: readonly PolicyConfig[]
   readonly alerts: Config['alerts']
   readonly llm: Config['llm']
+  readonly 'audit.arguments': boolean
 }
 
 /** The stored sections, as the features that put them into force see them. */

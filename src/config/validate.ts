@@ -30,8 +30,10 @@ export function validateGroups(source: Source): Config['groups'] | null {
 }
 
 /** For a source that has only sections which the cluster can store. */
-export function validateSettings(source: Source): Pick<Config, 'auth' | 'policies' | 'alerts' | 'llm'> | null {
-  return validateWith(configSchema.pick({ auth: true, policies: true, alerts: true, llm: true }), source)
+export function validateSettings(
+  source: Source,
+): Pick<Config, 'auth' | 'policies' | 'alerts' | 'llm' | 'audit'> | null {
+  return validateWith(configSchema.pick({ auth: true, policies: true, alerts: true, llm: true, audit: true }), source)
 }
 
 let serversSchema: z.ZodType<Pick<Config, 'mcpServers'>> | undefined

@@ -162,17 +162,17 @@ function refuseReadableSecrets(source: Source, tree: Document['parsed']['tree'])
 }
 
 function refuseOtherSections(root: MapEditor): void {
-  for (const [map, prefix] of [
-    [root, ''],
-    [root.child('auth'), 'auth.'],
-  ] as const)
+  const partlyStored = ['auth', 'audit']
+  for (const path of [[], ...partlyStored.map((name) => [name])]) {
+    const map = path[0] === undefined ? root : root.child(path[0])
     for (const name of map?.names() ?? []) {
-      if (sections.includes(prefix + name) || prefix + name === 'auth') continue
-      const isOfNode = namesUnder(prefix === '' ? [] : ['auth']).includes(name)
+      if ([...sections, ...partlyStored].includes([...path, name].join('.'))) continue
+      const isOfNode = namesUnder(path).includes(name)
       const cause = isOfNode ? "belongs in a node's own file" : 'unknown section'
       map?.reject(name, `${cause}; apply takes ${sections.join(', ')}, and workflows as documents of their own`)
       map?.remove(name)
     }
+  }
 }
 
 /** Removes the servers before variables are expanded, because each node expands theirs. */
@@ -199,11 +199,11 @@ function takeServers(root: MapEditor, source: Source, file: string): Readonly<Re
  * cluster resolves.
  */
 function checked(source: Source): Record<string, unknown> {
-  const { groups: given, auth, policies } = source.values
+  const { groups: given, auth, policies, audit } = source.values
   source.values = { groups: given }
   const groups = validateGroups(source) ?? {}
   checkGroups(groups, source)
-  source.values = { auth: isObject(auth) ? { roles: auth['roles'] } : auth, policies }
+  source.values = { auth: isObject(auth) ? { roles: auth['roles'] } : auth, policies, audit }
   const settings = validateSettings(source)
   checkRoleDefinitions(settings?.auth.roles ?? {}, source)
   checkPolicies(settings?.policies ?? [], null, source)

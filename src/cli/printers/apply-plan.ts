@@ -62,7 +62,7 @@ function detailsOf({ keys, rollout, users = 0, affects, notes }: Change): string
 
 function keyText({ key, from, to }: KeyChange): string {
   const [before, after] = [from, to].map((value) => (value === null ? '(unset)' : JSON.stringify(value)))
-  return before === after ? `${key}: changes, and is not shown` : `${key}: ${before} -> ${after}`
+  return before === after ? `${key}: changes, and is not shown` : `${key || 'value'}: ${before} -> ${after}`
 }
 
 function rolloutText({ strategy, ...nodes }: NonNullable<Change['rollout']>): string {

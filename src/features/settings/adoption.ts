@@ -11,7 +11,15 @@ import { changeSettings, type Outcome } from './changes.ts'
 import { requireAdmin, type GivenSections } from './checks.ts'
 import { affectedBy } from './core/differences.ts'
 import { stillNeeded } from './core/lost-files.ts'
-import { isStorable, keyOf, sectionOf, settingsIn, type DeclaredFile, type Setting } from './core/sections.ts'
+import {
+  isStorable,
+  isStorableAt,
+  keyOf,
+  sectionOf,
+  settingsIn,
+  type DeclaredFile,
+  type Setting,
+} from './core/sections.ts'
 import type { DeclaredFiles } from './declared-files.ts'
 import { localSectionNames } from './local-sections.ts'
 import type { NodeFile } from './node-files.ts'
@@ -41,14 +49,16 @@ export async function adoptFile(ports: SettingsPorts, adoption: Adoption, contex
 
   const settings = [
     ...files.flatMap((each) => each.settings),
-    ...localSectionNames.flatMap((section) => settingsIn(section, present?.[section])),
+    ...localSectionNames
+      .filter((section) => isStorableAt(section, stored.state.featureLevel))
+      .flatMap((section) => settingsIn(section, present?.[section])),
   ]
   const adopted = settings.filter((setting) => isStorable(setting) && setting.value !== null)
   const outcome = await changeSettings(ports, { sections: () => withAdopted(ports, adopted), dryRun }, context)
   const warnings = [...outcome.warnings]
   if (settings.length === 0) warnings.push(`the file of ${node} has no settings that the cluster can store`)
   if (isMember && present === null)
-    warnings.push(`node ${node} does not answer, so its alerts and llm were not adopted`)
+    warnings.push(`node ${node} does not answer, so its alerts, llm and audit.arguments were not adopted`)
   // Oldest first, so that a node's earlier declaration is gone when its lost file is examined.
   for (const { section, file } of leftOver) {
     const isStored = (setting: Setting): boolean => adopted.some((each) => keyOf(each) === keyOf(setting))

@@ -13,7 +13,7 @@ import { sameValue } from '../../std/same-value.ts'
 import { knownAdmins } from '../security/access/core/admins.ts'
 import type { Policy, StoredAccess } from '../security/access/core/policy.ts'
 import { keysWithVariables, withSecrets } from './core/secrets.ts'
-import { addressesIn, sectionRules, settingsIn } from './core/sections.ts'
+import { addressesIn, isStorableAt, sectionRules, settingsIn } from './core/sections.ts'
 import { sectionBytesMax } from './operations.ts'
 import type { SettingsPorts } from './ports.ts'
 
@@ -43,6 +43,12 @@ export function checkSections(
       .filter((section) => !isEmpty(section, given[section]))
       .map((section) => [section, restore(ports, section, given[section])]),
   )
+  const tooNew = restored.keys().find((section) => !isStorableAt(section, stored.state.featureLevel))
+  if (tooNew !== undefined)
+    throw new OperatingError(
+      'upgrade-required',
+      `${tooNew} can be stored from feature level ${sectionRules[tooNew].level}; upgrade every node first, or set it in each node's file`,
+    )
   if (!access.current.isEnabled && [...restored.keys()].some((section) => section.startsWith('auth.')))
     throw new OperatingError(
       'conflict',

@@ -1,8 +1,8 @@
 /**
- * Decides which `alerts` and `llm` settings apply on this node: those of its configuration file, or those that the
+ * Decides which `alerts`, `llm` and `audit.arguments` settings apply on this node: those of its configuration file, or those that the
  * cluster stores.
  *
- * These two sections are not replicated from one node's file to the others. If a node's file has the section, that
+ * These sections are not replicated from one node's file to the others. If a node's file has the section, that
  * applies as a whole, and on that node alone. Otherwise the stored section applies, and without one the defaults do.
  * For example, n1's file names a model on localhost, and the cluster stores a hosted one. Then n1 uses its local model,
  * and n2 and n3 use the hosted one.
@@ -14,14 +14,19 @@
  */
 import type { Config } from '../../config/schema.ts'
 import { alertsSection } from '../../config/sections/alerts.ts'
+import { auditSection } from '../../config/sections/audit.ts'
 import { llmSection } from '../../config/sections/query.ts'
+import type { SectionValues } from '../../config/stored-sections.ts'
 import type { AddressGuard } from '../../std/os/address-guard.ts'
 import { sameValue } from '../../std/same-value.ts'
 import type { StoredSettings } from './stored-settings.ts'
 
-export const localSectionNames = ['alerts', 'llm'] as const
+export const localSectionNames = ['alerts', 'llm', 'audit.arguments'] as const
 export type LocalSection = (typeof localSectionNames)[number]
-type Values = Pick<Config, LocalSection>
+type Values = Pick<SectionValues, LocalSection>
+type File = Pick<Config, 'alerts' | 'llm' | 'audit'>
+
+const valuesIn = ({ alerts, llm, audit }: File): Values => ({ alerts, llm, 'audit.arguments': audit.arguments })
 
 /** What a node gossips about one section. */
 export type LocalUse = {
@@ -33,7 +38,7 @@ export type LocalUse = {
    * - `same`, `different`: both have it, and the file's applies.
    */
   readonly file: 'none' | 'not-stored' | 'same' | 'different'
-  /** Whether the section in force is usable: alerts are enabled and have a webhook, or there is a model. */
+  /** Whether the section in force is usable: alerts are enabled and have a webhook, there is a model, or arguments are recorded. */
   readonly works: boolean
 }
 
@@ -41,7 +46,11 @@ export const localUseKey = 'settings.local'
 
 let defaults: Values | undefined
 export const defaultsOf = (section: LocalSection): unknown =>
-  (defaults ??= { alerts: alertsSection.parse({}), llm: llmSection.parse({}) })[section]
+  (defaults ??= valuesIn({
+    alerts: alertsSection.parse({}),
+    llm: llmSection.parse({}),
+    audit: auditSection.parse({}),
+  }))[section]
 
 export class LocalSections {
   readonly #stored: StoredSettings
@@ -51,11 +60,11 @@ export class LocalSections {
   #file: Values
   #declared: Partial<Values>
 
-  constructor(file: Values, stored: StoredSettings, hasModelFunction: boolean) {
+  constructor(file: File, stored: StoredSettings, hasModelFunction: boolean) {
     this.#stored = stored
     this.#hasModelFunction = hasModelFunction
-    this.#file = file
-    this.#declared = declaredIn(file)
+    this.#file = valuesIn(file)
+    this.#declared = declaredIn(this.#file)
   }
 
   /** The sections that this node's file has. */
@@ -78,10 +87,12 @@ export class LocalSections {
     return {
       alerts: { file: this.#fileOf('alerts'), works: enabled && webhook.url !== null },
       llm: { file: this.#fileOf('llm'), works: this.#hasModelFunction || this.get('llm').value.baseUrl !== null },
+      'audit.arguments': { file: this.#fileOf('audit.arguments'), works: this.get('audit.arguments').value },
     }
   }
 
-  reload(file: Values): void {
+  reload(reloaded: File): void {
+    const file = valuesIn(reloaded)
     const changed = localSectionNames.filter((section) => !sameValue(file[section], this.#file[section]))
     this.#file = file
     this.#declared = declaredIn(file)

@@ -63,7 +63,9 @@ export const settingsShow = defineOperation({
           name: z.string().nullable().describe('Of a role or a policy.'),
           value: z.unknown().describe('Without defaults and secrets. Null if its node does not answer.'),
           source: z.enum(['stored', 'file', 'lost-file']),
-          nodes: names.describe("The nodes whose file has this value. A file's `alerts` and `llm` apply only there."),
+          nodes: names.describe(
+            "The nodes whose file has this value. A file's `alerts`, `llm` and `audit.arguments` apply only there.",
+          ),
           stored: z.enum(['no', 'same', 'different']).describe('Whether the cluster also stores it.'),
         }),
       ),

@@ -2,6 +2,7 @@
 import { isLostFile, nodeOfFile } from '../../model/cluster/settings.ts'
 import { stillNeeded } from './core/lost-files.ts'
 import { filesByKey, isStorable, keyOf } from './core/sections.ts'
+import { localSectionNames } from './local-sections.ts'
 import type { SettingsPorts } from './ports.ts'
 
 export function settingWarnings(ports: SettingsPorts): string[] {
@@ -47,7 +48,7 @@ function overrideWarnings({ declared, stored, access }: SettingsPorts): string[]
 
 function localWarnings({ nodeFiles, stored }: SettingsPorts): string[] {
   const warnings: string[] = []
-  for (const section of ['alerts', 'llm'] as const) {
+  for (const section of localSectionNames) {
     const uses = [...nodeFiles.uses(section)]
     const differing = uses.filter(([, use]) => use?.file === 'different').map(([node]) => node)
     if (differing.length > 0) warnings.push(overridden(section, differing))
@@ -58,7 +59,7 @@ function localWarnings({ nodeFiles, stored }: SettingsPorts): string[] {
     const advice = `store it for all nodes with "quorate config adopt --node ${working[0]}"`
     if (section === 'llm')
       warnings.push(`queries to ${abridged(lacking)} have no model, because llm is not in their files; ${advice}`)
-    else if (working.length === 1)
+    else if (section === 'alerts' && working.length === 1)
       warnings.push(
         `only the file of ${working[0]} has an alert webhook, so nobody is told if that node fails; ${advice}`,
       )

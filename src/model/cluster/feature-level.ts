@@ -124,6 +124,8 @@ export const levelOf = {
   volumePaths: 14,
   /** An install goes on when another node takes its job over, and the first one to succeed counts. */
   parallelInstalls: 14,
+  /** `audit.arguments` can be stored in the cluster. */
+  storedAuditArguments: 14,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

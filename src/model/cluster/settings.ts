@@ -1,5 +1,13 @@
 /** The sections of a node's file that the cluster can also store, and the names of their parts. */
-export const settingSections = ['auth.roles', 'auth.jwt', 'auth.login', 'policies', 'alerts', 'llm'] as const
+export const settingSections = [
+  'auth.roles',
+  'auth.jwt',
+  'auth.login',
+  'policies',
+  'alerts',
+  'llm',
+  'audit.arguments',
+] as const
 export type SettingSection = (typeof settingSections)[number]
 
 /** Stands for a secret that is stored already, and keeps it. */

@@ -35,6 +35,7 @@ export function startAudit(
     | 'newDisk'
     | 'isLeader'
     | 'storedCredentials'
+    | 'storedSettings'
   >,
 ): Audit {
   const { node, access, consensus, cluster, operations, peers, reloader, metrics, stops, clock, random, log } = parts
@@ -67,7 +68,7 @@ export function startAudit(
     auditLog,
     withoutDeclared,
     operations,
-    config,
+    config: () => (parts.storedSettings.get('audit.arguments') ? { ...settings, arguments: true } : settings),
     isEnabled,
     isWatching,
     onDenial,

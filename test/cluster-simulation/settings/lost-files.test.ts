@@ -100,7 +100,7 @@ it('adopts the file of a node that is down, and discards a lost one on request',
     n1.kill()
     await cluster.time.sleep(5000)
     const { warnings } = await cluster.admin('POST /settings/adopt', { node: 'n1' })
-    expect(warnings).toEqual(['node n1 does not answer, so its alerts and llm were not adopted'])
+    expect(warnings).toEqual(['node n1 does not answer, so its alerts, llm and audit.arguments were not adopted'])
     expect([await team.origins(), await team.allowed()]).toEqual([all('stored'), 'ada read, bob read'])
   }, onlyInN1))
 

@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest'
+import { apply, exported } from '../apply/applying.ts'
 import { analyst, apiKeys, jwt, keyOf, login, noDrop, play } from './team.ts'
 
 const webhook = {
@@ -178,4 +179,56 @@ it("does not take the server of exposed workflows for one from a node's file", (
       expect(settings.filter((key) => key.startsWith('mcpServers.'))).toEqual(['mcpServers.sql'])
     },
     { nodes: 1 },
+  ))
+
+const recordedArguments = async (cluster, marker: string) => {
+  for (const machine of cluster.machines)
+    await cluster.must(keyOf('bob'), 'POST /tools/sql__read/call', { arguments: { marker } }, { machine })
+  await cluster.time.sleep(2000)
+  const { records } = await cluster.admin('GET /audit?target=sql__read')
+  return records.flatMap((record) => (JSON.stringify(record).includes(marker) ? record.node : [])).toSorted()
+}
+
+it('records arguments on every node once audit.arguments is applied, until it is pruned', () =>
+  play(async (cluster, { origins }) => {
+    const file = 'audit: { arguments: true }'
+    expect(await recordedArguments(cluster, 'before')).toEqual([])
+    expect((await apply(cluster, file)).changes).toEqual(['add section audit.arguments'])
+    expect(await recordedArguments(cluster, 'stored')).toEqual(['n1', 'n2', 'n3'])
+    expect(await origins()).toEqual({ 'audit.arguments': 'stored' })
+    expect((await apply(cluster, await exported(cluster))).changes).toEqual([])
+    expect((await apply(cluster, 'audit: { arguments: false }')).changes).toEqual(['change section audit.arguments'])
+    expect(await recordedArguments(cluster, 'switched-off')).toEqual([])
+    await apply(cluster, file)
+    await apply(cluster, 'groups: { empty: {} }', { prune: true })
+    expect(await recordedArguments(cluster, 'pruned')).toEqual([])
+    await expect(apply(cluster, 'audit: { stdout: true }')).rejects.toThrow(
+      "audit.stdout: belongs in a node's own file",
+    )
+    await expect(apply(cluster, 'audit: { arguments: all }')).rejects.toThrow('audit.arguments: expected true or false')
+    await expect(apply(cluster, 'audit: true')).rejects.toThrow('audit: expected')
+    await cluster.admin('PUT /settings/audit.arguments', true)
+    expect(await origins()).toEqual({ 'audit.arguments': 'stored' })
+  }))
+
+it("lets a node's file switch audit.arguments on, and adopts that", () =>
+  play(async (cluster, { origins, reload }) => {
+    await reload(cluster.machine('n2'), (file) => (file.audit = { ...file.audit, arguments: true }))
+    expect([await recordedArguments(cluster, 'own'), await origins()]).toEqual([
+      ['n2'],
+      { 'audit.arguments': 'file n2' },
+    ])
+    await expect(apply(cluster, 'audit: { arguments: false }')).rejects.toThrow('file of n2 has another value')
+    await cluster.admin('POST /settings/adopt', { node: 'n2' })
+    expect(await recordedArguments(cluster, 'adopted')).toEqual(['n1', 'n2', 'n3'])
+  }))
+
+it('stores no audit.arguments below feature level 14', () =>
+  play(
+    async (cluster) => {
+      await expect(apply(cluster, 'audit: { arguments: true }')).rejects.toThrow('from feature level 14')
+      await cluster.admin('POST /settings/adopt', { node: 'n1' })
+      expect((await cluster.admin('GET /settings')).stored).not.toHaveProperty(['audit.arguments'])
+    },
+    { config: { cluster: { featureLevelMax: 13 }, audit: { arguments: true } } },
   ))

@@ -131,7 +131,7 @@ function effectOf({ deny, approval, check }: Policy): string {
 
 function Sections({ sections }: { sections: readonly Setting[] }): VNode {
   return (
-    <Card title="Sign-in, alerts and model">
+    <Card title="Sign-in, alerts, model and audit">
       <Table
         wraps
         rows={matching(sections)}

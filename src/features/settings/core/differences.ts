@@ -28,7 +28,8 @@ export function differencesIn(section: string, before: unknown, after: unknown):
     if (was === undefined) return [{ section, name, action: 'add', keys: [], values: [is] }]
     if (is === undefined) return [{ section, name, action: 'remove', keys: [], values: [was] }]
     const keys = differingKeys(was, is)
-    return keys.length === 0 ? [] : [{ section, name, action: 'change', keys, values: [was, is] }]
+    // A setting that is a single value has no keys to name.
+    return keys.length === 0 ? [] : [{ section, name, action: 'change', keys: keys.filter(Boolean), values: [was, is] }]
   })
   const order = (of: typeof old, other: typeof old): unknown[] => [...of.keys()].filter((name) => other.has(name))
   if (section !== 'policies' || sameValue(order(old, next), order(next, old))) return differences

@@ -4,12 +4,15 @@
  * again.
  */
 import type { SectionValues } from '../../../config/stored-sections.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import type { SettingSection } from '../../../model/cluster/settings.ts'
 import { isObject } from '../../../std/is-object.ts'
 
 type SectionRule<Value> = {
   /** It may hold secrets. */
   readonly isSealed: boolean
+  /** The feature level from which it can be stored, if a node of the previous release would ignore it. */
+  readonly level?: number
   /** The places that nodes send requests to, by key. Its secrets stay valid only while all of them stay the same. */
   readonly addresses: (value: Value) => Readonly<Record<string, string | null>>
 }
@@ -27,7 +30,11 @@ export const sectionRules: { readonly [Section in SettingSection]: SectionRule<S
   },
   alerts: { isSealed: true, addresses: ({ webhook }) => ({ 'webhook.url': webhook.url }) },
   llm: { isSealed: true, addresses: ({ baseUrl }) => ({ baseUrl }) },
+  'audit.arguments': { ...plain, level: levelOf.storedAuditArguments },
 }
+
+export const isStorableAt = (section: SettingSection, featureLevel: number): boolean =>
+  (sectionRules[section].level ?? 0) <= featureLevel
 
 export function addressesIn<Section extends SettingSection>(
   section: Section,
