@@ -26,8 +26,10 @@ it.each([
   [{ sandbox: false }, 'remove sandbox: false'],
   [{ sandbox: { network: 'host' } }, 'remove sandbox.network: host'],
   [{ command: null, url: 'https://desk.example.org' }, 'does not apply to a server with url'],
-  [{ listen: 8000 }, 'a map such as {port: 8000, path: /mcp}'],
   [{ listen: {} }, 'listen.port'],
+  [{ listen: 0 }, 'from 1 to 65535'],
+  [{ listen: 'localhost:3000' }, 'a port such as 8000'],
+  [{ listen: 80.5 }, 'a port such as 8000'],
   [{ listen: { port: 65_536 } }, 'from 1 to 65535'],
   [{ listen: { port: 8000, path: '@example.org/mcp' } }, 'a path that starts with /'],
 ])('refuses %j', (keys, message) => {
@@ -46,4 +48,14 @@ it("sets and removes the key in the dashboard's form", () => {
     entryOf(before, { ...fieldsOf(before), 'listen.port': port }, { isCommand: true })
   expect(edit({ command: 'desk' }, '8000')).toEqual(entry)
   expect(edit({ command: 'desk', listen: { port: 8000, path: '/sse' } }, '')).toEqual({ command: 'desk' })
+})
+
+it.each([
+  [3000, '/mcp'],
+  ['3000', '/mcp'],
+  ['3000/sse', '/sse'],
+])('reads the short form %j, and stores the map that older nodes know', (listen, path) => {
+  const { server, written } = parseServerEntry('desk', { ...entry, listen })
+  expect(server).toMatchObject({ listen: { port: 3000, path }, sandbox: { network: 'proxy' } })
+  expect(written.listen).toEqual({ port: 3000, path })
 })

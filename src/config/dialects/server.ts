@@ -2,10 +2,11 @@
  * Translates one server entry from the spellings of other MCP clients. Unrecognized keys are left for the schema to
  * reject.
  */
+import { readShortListen } from '../../model/server/listen.ts'
 import { isLoopbackRedirect } from '../../model/server/oauth-settings.ts'
 import { isObject } from '../../std/is-object.ts'
 import { parseDuration } from '../../std/text/duration.ts'
-import { walk } from '../document/tree.ts'
+import { mapNode, walk } from '../document/tree.ts'
 import { passThrough } from '../pass-through.ts'
 import { namesUnder } from '../schema.ts'
 import { clientOAuthKeys, clientServerKeys, isCommentKey, signInKeys } from './client-keys.ts'
@@ -54,6 +55,7 @@ export function normalizeServer(server: MapEditor, root?: MapEditor): void {
   translateOAuth(server)
   normalizeServerPolicies(server)
   translateSandbox(server, root?.child('sandbox') ?? root?.child('mcp')?.child('sandbox'))
+  expandListen(server)
   if (server.value('listen') && server.has('command') && (server.value('sandbox') ?? null) === null)
     server.set('sandbox', true)
   for (const name of ['args', 'env', 'headers']) stringifyScalars(server, name)
@@ -75,6 +77,14 @@ function flatten(server: MapEditor, name: string): void {
   if (nested === undefined) return
   server.remove(name)
   for (const key of nested.names()) nested.move(key, server)
+}
+
+function expandListen(server: MapEditor): void {
+  const short = readShortListen(server.value('listen'))
+  const line = server.get('listen')?.line
+  if (short === null || line === undefined) return
+  server.node.entries.set('listen', mapNode(line))
+  for (const [name, value] of Object.entries(short)) server.child('listen')?.set(name, value)
 }
 
 function translateEnabled(server: MapEditor, name: string): void {

@@ -21,7 +21,7 @@ const settings = z.strictObject({
 
 export const listenKey = structure(settings.nullable().default(null), {
   about: 'command speaks MCP over HTTP instead of stdio; implies a sandbox',
-  expected: 'a map such as {port: 8000, path: /mcp}',
+  expected: 'a port such as 8000 or 8000/sse, or a map such as {port: 8000, path: /mcp}',
 })
 
 /** On the node's network, anybody could call the server directly, and two of its processes could not share the port. */

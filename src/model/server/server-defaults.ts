@@ -7,6 +7,7 @@ import { timeoutMaxDefaultMs } from './configured-server.ts'
 import { isLinkLocal, matchesHost, namesLoopback, splitHostPattern } from '../hosts.ts'
 import { choosesNodes, hostFolderNote, writesToHost } from './host-folders.ts'
 import { packageDefaultOf } from './launcher-command.ts'
+import { readShortListen } from './listen.ts'
 import { namedHosts, placesOfHiddenHosts, type Mentioning } from './mentions.ts'
 import { installDefaultOf } from './project-command.ts'
 import { loopbackAdvice } from './sandbox.ts'
@@ -185,7 +186,7 @@ export function withNamedHosts(
   guards: Guards,
   earlier: Entry = {},
 ): { sandbox?: Entry; notes: string[] } {
-  const { listen } = entry
+  const listen = readShortListen(entry['listen']) ?? entry['listen']
   const given = entry['sandbox'] ?? (guards.allowCommands === 'sandboxed' || isObject(listen))
   const settings = given === true ? {} : given
   // VS Code's files have other keys for the same settings.

@@ -2,7 +2,7 @@
 import { Option, type Command } from 'commander'
 import { parseOrThrow } from '../../../config/document/parse.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { listenPathDefault, type ListenSettings } from '../../../model/server/listen.ts'
+import { readShortListen, type ListenSettings } from '../../../model/server/listen.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { wholeNumberOption } from '../../command.ts'
 import type { Terminal } from '../../printers/terminal.ts'
@@ -129,10 +129,10 @@ export async function entryFrom(
 }
 
 function listenOption(text: string): ListenSettings {
-  const [, port, path = listenPathDefault] = /^(\d{1,5})(\/.*)?$/.exec(text) ?? []
-  if (port === undefined)
+  const listen = readShortListen(text)
+  if (listen === null)
     throw new OperatingError('bad-request', '--listen takes a port and an optional path, for example 8000 or 8000/sse')
-  return { port: Number(port), path }
+  return listen
 }
 
 /** Null stands for every eligible node. */
