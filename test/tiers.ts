@@ -19,6 +19,7 @@ export const pathsOf = {
   integration: [
     'api/http/load-shedder',
     'blobs/copies',
+    'cli/missing-code',
     'cli/raft-recover',
     'cli/snapshot',
     'cli/stdio',

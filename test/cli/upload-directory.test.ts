@@ -84,26 +84,51 @@ const { signal } = new AbortController()
 const scan = (directory: string, include: string[] = []) =>
   scanForUpload({ directory, include, entry: { command: 'node' } }, signal)
 
-it.each(['.env', '.env.local', '.env.production', 'config/.env', 'prod.env', '.envrc', '.env~', '.ENV'])(
-  'leaves out %s unless --include names the file itself',
-  async (file) => {
-    const directory = directoryWith({ 'config/a.js': '', [file]: 'TOKEN=1' })
-    for (const include of [[], ['.'], ['config']]) {
-      const { tree, notes } = await scan(directory, include)
-      expect(tree.entries.has(file)).toBe(false)
-      expect(notes).toEqual([expect.stringContaining(`left out "${file}", because`)])
-    }
-    expect((await scan(directory, [`./${file}`])).tree.entries.has(file)).toBe(true)
-  },
-)
+const copiesOfEnvFiles = [
+  ['#.env#', '#prod.env#', '#.env.local#', '#.envrc#', '.#.env', 'prod.env.~2~', 'prod.env~'],
+  ['.prod.env.swp', '.prod.env.swo', '..env.swp', '.env.swp', '.prod.env.un~', '..env.local.un~'],
+  ['prod.env.save', 'prod.env.save.1', '.prod.env.kate-swp', 'prod.env___jb_tmp___', 'prod.env.crswap'],
+  ['prod.env.bak', 'prod.env.orig', 'prod.env.old', 'prod.env.backup', 'prod.env.2026-01-31', 'prod.env.bak.2'],
+  ['.env copy', '.env copy 2', '.env (1)', '.env - Copy', '.env 2', 'prod copy.env'],
+].flat()
 
-it.each(['.env.example', '.env.local.sample', 'example.env', 'env.js', '.env/bin/a', 'node_modules/a/.env'])(
-  'uploads %s',
-  async (file) => {
-    const { tree, notes } = await scan(directoryWith({ [file]: '' }))
-    expect([tree.entries.has(file), notes]).toEqual([true, []])
-  },
-)
+it.each([
+  '.env',
+  '.env.local',
+  '.env.production',
+  'config/.env',
+  'prod.env',
+  '.envrc',
+  '.env~',
+  '.ENV',
+  ...copiesOfEnvFiles,
+])('leaves out %s unless --include names the file itself', async (file) => {
+  const directory = directoryWith({ 'config/a.js': '', [file]: 'TOKEN=1' })
+  for (const include of [[], ['.'], ['config']]) {
+    const { tree, notes } = await scan(directory, include)
+    expect(tree.entries.has(file)).toBe(false)
+    expect(notes).toEqual([expect.stringContaining(`left out "${file}", because`)])
+  }
+  expect((await scan(directory, [`./${file}`])).tree.entries.has(file)).toBe(true)
+})
+
+const likeEnvFiles = [
+  ['prod.env.js', 'app.env.ts', 'vite-env.d.ts', 'test.env.json', 'docker.env.md', 'prod.env.swift', 'env.bak'],
+  ['#notes#', '.main.py.swp', '#.env.example#', '.environment', 'venv.old', 'libenv.so.1', 'dotenv'],
+].flat()
+
+it.each([
+  '.env.example',
+  '.env.local.sample',
+  'example.env',
+  'env.js',
+  '.env/bin/a',
+  'node_modules/a/.env',
+  ...likeEnvFiles,
+])('uploads %s', async (file) => {
+  const { tree, notes } = await scan(directoryWith({ [file]: '' }))
+  expect([tree.entries.has(file), notes]).toEqual([true, []])
+})
 
 it('warns if the command names a .env file that stays behind', async () => {
   const printed = await pack('node --env-file=.env a.js', [], false, { '.env': '', 'a.js': '' })

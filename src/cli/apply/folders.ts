@@ -20,13 +20,19 @@ import type { Findings } from './findings.ts'
 import type { Client } from './requests.ts'
 
 type Entry = Declaration['value']
-type Run = { readonly terminal: Terminal; readonly client: Client; readonly onlyCompares: boolean }
+type Run = {
+  readonly terminal: Terminal
+  readonly client: Client
+  readonly onlyCompares: boolean
+  /** Throws if the cluster would refuse the declarations. */
+  readonly check: (declared: readonly Declaration[]) => Promise<unknown>
+}
 type Stored = { readonly entry: Entry | null; readonly fingerprint?: string | undefined }
 
 /** `keys` are those of the entry's `package`. `unchanged` is the server's upload, if it has these files already. */
 type Folder = { readonly scanned: Scanned; readonly keys: Entry; readonly unchanged: string | null }
 
-/** Uploads nothing until every folder has been checked. */
+/** Uploads nothing until every folder and every declaration has been checked. */
 export async function withFolders(
   run: Run,
   declared: readonly Declaration[],
@@ -48,10 +54,13 @@ export async function withFolders(
   }
   findings.throwIfAny()
 
+  const pending = declared.map((each) => withUpload(each, folders.get(each), pendingUpload))
+  if (!run.onlyCompares && folders.values().some(({ unchanged }) => unchanged === null)) await run.check(pending)
   const completed: Declaration[] = []
   for (const declaration of declared) {
     const folder = folders.get(declaration)
-    completed.push(folder === undefined ? declaration : await withDigest(run, declaration, folder, findings))
+    const digest = folder?.unchanged === null ? await upload(run, declaration, folder, findings) : pendingUpload
+    completed.push(withUpload(declaration, folder, digest))
   }
   return completed
 }
@@ -73,7 +82,8 @@ async function readFolder({ terminal, client }: Run, { name, value }: Declaratio
       ? installDefaultOf(entry) === true
       : before?.['install'] === true && !losesInstallDefault(stored, entry)
   const installs = (keys['install'] ?? installsUnasked) === true
-  const source = { directory, entry, include, includeOption: 'package.include', installs } as const
+  const declaredAs = String(keys['upload'])
+  const source = { directory, declaredAs, entry, include, includeOption: 'package.include', installs } as const
   const scanned = await reading(terminal, source, () => scanForUpload(source, terminal.interrupted))
   if (!scanned.tree.entries.values().some(({ kind }) => kind === 'file'))
     throw mistake(`${directory} has no file to upload`)
@@ -104,25 +114,25 @@ async function storedServer(client: Client, name: string): Promise<Stored> {
   }
 }
 
-async function withDigest(
-  run: Run,
-  declaration: Declaration,
-  folder: Folder,
-  findings: Findings,
-): Promise<Declaration> {
+/** `digest` is used if the folder has changed. */
+function withUpload(declaration: Declaration, folder: Folder | undefined, digest: string): Declaration {
+  if (folder === undefined) return declaration
   const { scanned, keys, unchanged } = folder
-  const withUpload = (upload: string): Declaration => ({
+  return {
     ...declaration,
-    value: { ...declaration.value, package: { ...keys, upload } },
-  })
-  if (unchanged !== null) return withUpload(unchanged)
-  const changedFolder = scanned.source.directory
+    value: { ...declaration.value, package: { ...keys, upload: unchanged ?? digest } },
+    ...(unchanged === null && { changedFolder: scanned.source.directory }),
+  }
+}
+
+/** Returns the digest. */
+async function upload(run: Run, declaration: Declaration, { scanned }: Folder, findings: Findings): Promise<string> {
   for (const note of scanned.notes) say(run.terminal, `server ${declaration.name}: ${note}`)
-  if (run.onlyCompares) return { ...withUpload(pendingUpload), changedFolder }
-  say(run.terminal, `server ${declaration.name}: uploading ${changedFolder}`)
+  if (run.onlyCompares) return pendingUpload
+  say(run.terminal, `server ${declaration.name}: uploading ${scanned.source.directory}`)
   const sent = await uploadScanned(run, scanned)
   for (const warning of sent.warnings) findings.warn(declaration.locate(warning))
-  return { ...withUpload(sent.keys.upload), changedFolder }
+  return sent.keys.upload
 }
 
 const mistake = (message: string): OperatingError => new OperatingError('bad-request', message)

@@ -15,15 +15,25 @@ export const pendingUpload = '0'.repeat(64)
 /** A repository, and what macOS adds to folders and archives. No upload has these. */
 export const isClutter = (name: string): boolean => /(?:^|\/)(?:\.git|__MACOSX|\.DS_Store|\._[^/]*)(?:\/|$)/.test(name)
 
+/** What editors, merge tools and file managers append to the name of their copy of a file. */
+const copySuffix =
+  /(?:[~#]|\.~[\d.]+~|\.(?:sw[a-px]|un~|kate-swp|crswap|bak|bck|bkp|backup|old|orig|rej|save|te?mp|copy)(?:[._-]?\d+)?|\.\d[\d_-]*|___jb_\w+| \(.*\)|(?: -)? copy| \d+)$/
+
 /**
- * Whether a file has a name such as `.env`, `.env.local`, `prod.env` or `.envrc`, and is no example or part of a
- * dependency. Such files usually hold secrets, and uploads are not encrypted. So an upload has one only if it is named.
+ * Whether a file has a name such as `.env`, `.env.local`, `prod.env` or `.envrc`, or is a copy of one such as `#.env#`
+ * or `.prod.env.swp`, and is no example or part of a dependency. Such files usually hold secrets, and uploads are not encrypted. So an upload has one only if it is named.
  */
 export function isEnvFile(name: string): boolean {
   const steps = name.toLowerCase().split('/')
-  const file = steps.at(-1) ?? ''
+  const file = originalOf(steps.at(-1) ?? '')
   const isExample = /(?:^|[._-])(?:example|sample|template|dist)(?:[._-]|$)/.test(file)
   return /^\.env(?:rc)?(?:[._~-]|$)|\.env~?$/.test(file) && !isExample && !steps.includes('node_modules')
+}
+
+/** Emacs puts `#` or `.#` before the name, and Vim a dot. */
+function originalOf(file: string): string {
+  const shorter = file.replace(copySuffix, '').replace(/^(?:\.?#|\.(?=\.))/, '')
+  return shorter === file ? file : originalOf(shorter)
 }
 
 /** The characters of a bundle's manifest, and of any other file that a node reads a server from. */

@@ -1,6 +1,6 @@
 /** A team's own code: `apply` ships its folders, and `server update --watch` ships each edit. */
 import { once } from 'node:events'
-import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
 import { directoryWith } from '../../features/servers/packages/archives.ts'
@@ -72,12 +72,23 @@ it.each([
   [entry('code', 'build'), 'must be a list'],
   [entry('code', '[]'), 'list "build" in package.include'],
   [entry(`"${'0'.repeat(64)}"`), 'the cluster has no upload'],
+  [`${entry('code')}    listen: web`, 'listen: expected a port such as 8000'],
+  [`${entry('code')}  other: { url: 'https://example.org/mcp', timeoutMS: 5 }`, 'timeoutMS: unknown key'],
 ])('refuses a wrong upload, and sends nothing (%#)', async (text, message) => {
   const folder = checkout(1)
   writeFileSync(path.join(folder, 'z.yaml'), text)
   const { code: exitCode, stderr } = await quorate('apply', path.join(folder, 'z.yaml'))
   expect([exitCode, stderr]).toEqual([2, expect.stringContaining(message)])
   expect(stderr).not.toContain('uploaded')
+})
+
+it('reports a wrong key of server add and server update before it uploads', async () => {
+  const command = ['--upload', directoryWith({ 'main.mjs': code(1) }), '--', 'node', 'main.mjs']
+  const mistyped = (verb: string) => quorate('server', verb, 'typed', '--set', 'timeoutMS=5', ...command)
+  const refused = { code: 2, stderr: expect.stringMatching(/^error: .*timeoutMS: unknown key/) }
+  expect(await mistyped('add')).toMatchObject(refused)
+  expect(await quorate('server', 'add', 'typed', '--no-wait', ...command)).toMatchObject({ code: 0 })
+  expect(await mistyped('update')).toMatchObject(refused)
 })
 
 it('uploads no .env file that only the stored entry names', async () => {
@@ -139,9 +150,19 @@ it('deploys each edit until it is interrupted, and keeps the last good version a
 
   build(code(4))
   await prints(/version 5 of server edited serves after/)
+
+  rmSync(directory, { recursive: true })
+  await prints(/is gone; waiting for it/)
+  renameSync(directoryWith(project(5)), directory)
+  await prints(/version 6 of server edited serves after/)
+  renameSync(directory, path.join(directoryWith(), 'old'))
+  renameSync(directoryWith(project(6)), directory)
+  await prints(/version 7 of server edited serves after/)
+  build(code(7))
+  await prints(/version 8 of server edited serves after/)
   watch.kill('SIGINT')
   expect(await once(watch, 'exit')).toEqual([0, null])
-  expect(await answer()).toEqual([4, 'mine'])
+  expect(await answer()).toEqual([7, 'mine'])
   expect((await shown('edited')).definition).not.toHaveProperty('rollout')
 })
 

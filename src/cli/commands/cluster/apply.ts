@@ -90,12 +90,11 @@ async function apply(
     const repository = given[0] === '-' ? null : await repositoryOf(given[0] ?? '', terminal.env)
     const isOwnerGiven = options.owner !== undefined
     const completed = await withDocuments(client, declared, (text) => findings.warn(text))
-    plan = await makePlan(
-      client,
-      await withFolders({ terminal, client, onlyCompares }, completed, findings),
-      { owner, isOwnerGiven, repository, prune, takeOver, onlyCompares },
-      findings,
-    )
+    const intent = { owner, isOwnerGiven, repository, prune, takeOver, onlyCompares }
+    // The plan that follows the uploads has the warnings.
+    const check = (pending: Plan['declared']): Promise<Plan> => makePlan(client, pending, intent, new Findings())
+    const uploaded = await withFolders({ terminal, client, onlyCompares, check }, completed, findings)
+    plan = await makePlan(client, uploaded, intent, findings)
   } finally {
     for (const warning of findings.warnings) warn(terminal, warning)
   }

@@ -10,6 +10,7 @@ import { pause } from '../../../std/pause.ts'
 /** A save or a build writes several times. The folder counts as saved once it has been quiet for this long. */
 const quietMs = 40
 const quietWaitsMax = 25
+const pollMs = 250
 
 /** Vim, Emacs and others write these while the user types. */
 const editorFile = /^\..*\.sw[a-p]$|^\.?#|~$/
@@ -17,6 +18,8 @@ const editorFile = /^\..*\.sw[a-p]$|^\.?#|~$/
 export class FolderChanges implements Disposable {
   readonly #directory: string
   readonly #watchers = new Map<string, fs.FSWatcher>()
+  readonly #polled = new Set<string>()
+  readonly #onPolled = (): void => this.#note()
   #hasChanged = false
   #wake = (): void => undefined
 
@@ -49,6 +52,16 @@ export class FolderChanges implements Disposable {
     earlier?.close()
   }
 
+  /**
+   * A watcher ends with its directory. So the paths that an upload cannot do without are also polled, in case a build
+   * deletes or replaces one of them.
+   */
+  poll(name: string): void {
+    const place = path.join(this.#directory, name)
+    if (!this.#polled.has(place)) fs.watchFile(place, { interval: pollMs }, this.#onPolled)
+    this.#polled.add(place)
+  }
+
   /** Resolves once the folder has changed since the last call, or the signal has aborted. */
   async next(signal: AbortSignal): Promise<void> {
     if (!this.#hasChanged && !signal.aborted) {
@@ -72,6 +85,7 @@ export class FolderChanges implements Disposable {
 
   [Symbol.dispose](): void {
     for (const watcher of this.#watchers.values()) watcher.close()
+    for (const place of this.#polled) fs.unwatchFile(place, this.#onPolled)
   }
 
   #note(): void {

@@ -2,12 +2,12 @@
 import { stat } from 'node:fs/promises'
 import path from 'node:path'
 import type { Command } from 'commander'
-import { serverShow } from '../../../features/servers/management/operations.ts'
+import { serverApply, serverShow, serverUpdate } from '../../../features/servers/management/operations.ts'
 import { quotedPath } from '../../../features/servers/volumes/core/image.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { installDefaultOf, losesInstallDefault } from '../../../model/server/project-command.ts'
 import { isCommand, uploadKeysOf } from '../../../model/server/server-defaults.ts'
-import { isEnvFile, uploadLimits } from '../../../model/server/upload.ts'
+import { isEnvFile, pendingUpload, uploadLimits } from '../../../model/server/upload.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { say, shellWord, warn } from '../../printers/terminal.ts'
 import { obstacleToFallback, sayDeclined } from './install-fallback.ts'
@@ -68,6 +68,7 @@ export async function withUpload<Given extends Entry>(
     throw mistake(`--upload needs a command to run, as in: server ${verb} ${name} --upload ${upload} -- node main.js`)
   // A watch makes its own uploads.
   if (invocation.options.watch) return given
+  await refuseWrongKeys(invocation, given, verb)
   const { uploadArchive, uploadDirectory } = await import('./send-upload.ts')
   const { keys, hasEnvironment, warnings } = await (stats.isFile() ? uploadArchive : uploadDirectory)(
     invocation,
@@ -78,6 +79,27 @@ export async function withUpload<Given extends Entry>(
   return source.installsByDefault && hasEnvironment
     ? declineInstall(invocation, uploaded, 'the upload has its own .venv')
     : uploaded
+}
+
+/**
+ * Spares the user a long upload before a typing mistake is reported. The entry lacks its defaults so far, so only the
+ * problems count that no further key could solve.
+ */
+async function refuseWrongKeys(
+  { client, name }: ServerInvocation,
+  given: Entry,
+  verb: 'add' | 'update',
+): Promise<void> {
+  const entry = { ...given, package: { ...packageOf(given), upload: pendingUpload } }
+  try {
+    if (verb === 'add') await client.call(serverApply, { name, entry, dryRun: true })
+    else await client.call(serverUpdate, { ...entry, name, dryRun: true })
+  } catch (error) {
+    if (!(error instanceof OperatingError) || ['timeout', 'cancelled'].includes(error.code)) throw error
+    const problems = [error.details?.['problems'] ?? []].flat().map(String)
+    const certain = problems.filter((each) => /^\S+: (?:unknown key|expected )/.test(each))
+    if (certain.length > 0) throw mistake(`server ${JSON.stringify(name)}: ${certain.join('; ')}`)
+  }
 }
 
 /** A new server gets the default install only if the command can take it back. */

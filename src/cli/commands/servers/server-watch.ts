@@ -4,6 +4,7 @@
  * may end at any moment, and leaves nothing to undo.
  */
 import { stat } from 'node:fs/promises'
+import path from 'node:path'
 import {
   isSettled,
   serverFollow,
@@ -41,7 +42,7 @@ export async function watchUpload(
 ): Promise<void> {
   const { terminal, client, options, name } = invocation
   const { upload: directory } = options as UploadOptions
-  if (directory === undefined || (await stat(directory).catch(() => null))?.isDirectory() !== true)
+  if (directory === undefined || !(await isDirectory(directory)))
     throw new OperatingError(
       'bad-request',
       `--watch needs a directory, as in: server update ${name} --upload . --watch`,
@@ -49,12 +50,14 @@ export async function watchUpload(
   if ((await client.call(serverShow, { name })).disabled)
     throw new OperatingError('conflict', `server ${name} is disabled; enable it first`)
 
-  using changes = new FolderChanges(directory)
+  // A relative path would not survive a build that replaces the working directory.
+  const folder = path.resolve(directory)
+  using changes = new FolderChanges(folder)
   const ended = new AbortController()
   const signal = AbortSignal.any([ended.signal, terminal.interrupted])
   const logs = printStderr(invocation, signal)
   try {
-    const watch = new Watch(invocation, directory, changes, await changeOf(invocation))
+    const watch = new Watch(invocation, folder, changes, await changeOf(invocation))
     await watch.deploy()
     say(terminal, `watching ${directory} for changes; press Ctrl-C to stop`)
     for (await changes.next(signal); !signal.aborted; await changes.next(signal))
@@ -72,6 +75,9 @@ export async function watchUpload(
   }
 }
 
+const isDirectory = async (place: string): Promise<boolean> =>
+  (await stat(place).catch(() => null))?.isDirectory() === true
+
 class Watch {
   readonly #invocation: ServerInvocation
   readonly #directory: string
@@ -82,6 +88,7 @@ class Watch {
   readonly #said = new Set<string>()
   /** The content hash of the files that were deployed last, whether they have worked or not. */
   #deployed: string | null = null
+  #isMissing = false
 
   constructor(invocation: ServerInvocation, directory: string, changes: FolderChanges, flags: Change) {
     this.#invocation = invocation
@@ -97,6 +104,10 @@ class Watch {
     const startedAt = performance.now()
     const { definition } = await client.call(serverShow, { name })
     const source = sourceOf(invocation, this.#directory, this.#flags, definition ?? {})
+    for (const each of ['', ...source.include]) this.#changes.poll(each)
+    const wasMissing = this.#isMissing
+    this.#isMissing = !(await isDirectory(this.#directory))
+    if (this.#isMissing) return wasMissing ? undefined : say(terminal, `${this.#directory} is gone; waiting for it`)
     this.#changes.watch('')
     const { scanned, contentHash } = await reading(terminal, source, async () => {
       const found = await scanForUpload(source, terminal.interrupted, (each) => this.#changes.watch(each))

@@ -16,6 +16,7 @@ import { isObject } from '../../../std/is-object.ts'
 import { withProgressLine } from '../../printers/progress-line.ts'
 import { shellWord, type Terminal } from '../../printers/terminal.ts'
 import { percentages } from '../../transfer.ts'
+import { requireCompleteCheckout, requireLocalDependencies } from './missing-code.ts'
 import { hasExecuteBits } from '../../../std/os/platform.ts'
 
 type Entry = Readonly<Record<string, unknown>>
@@ -26,6 +27,8 @@ export type Source = {
   readonly includeOption?: '--include' | 'package.include'
   /** The paths come from the stored entry, so the user may not know of them. */
   readonly isRemembered?: boolean
+  /** How a file for `apply` names the directory. */
+  readonly declaredAs?: string
   readonly entry: Entry
   /** The cluster will install the upload's dependencies. */
   readonly installs?: boolean
@@ -69,6 +72,8 @@ export async function scanForUpload(
     if (!(error instanceof OperatingError) || error.code !== 'too-large') throw error
     throw new OperatingError('too-large', `${error.message}; list what the server does not need in .gitignore`)
   })
+  requireCompleteCheckout(source, tree, rules)
+  requireLocalDependencies(source)
   if (outside.length > 0)
     throw new OperatingError(
       'bad-request',

@@ -23,7 +23,10 @@ export class IgnoreRules {
   readonly #passages = new Set<string>()
   /** What Git tracks, and the directories that hold it. */
   readonly #tracked = new Set<string>()
+  /** The files and submodules among those. */
+  readonly #trackedEntries = new Set<string>()
   #ignoresCase = false
+  #repository: string | undefined
 
   /**
    * `included` are normalized paths that are kept with all that they contain. The empty path is the whole directory.
@@ -32,6 +35,16 @@ export class IgnoreRules {
     this.#directory = fs.realpathSync(directory)
     this.#included = included
     this.#files.set('', this.#filesOfTop())
+  }
+
+  /** The top of the repository that holds the directory. */
+  get repository(): string | undefined {
+    return this.#repository
+  }
+
+  /** Whether Git tracks this very path, as a file or a submodule. */
+  tracks(relative: string): boolean {
+    return this.#trackedEntries.has(relative.normalize())
   }
 
   /** Must be asked about a directory before its content. */
@@ -68,6 +81,7 @@ export class IgnoreRules {
       if (top === path.dirname(top)) return this.#gitignoreIn(directory, '', '')
       parents.push((top = path.dirname(top)))
     }
+    this.#repository = top
     const ofRepository = this.#open(top, directory, '')
     const outer = [
       ...parents.flatMap((each) => this.#gitignoreIn(each, prefixOf(each, directory), '')),
@@ -82,9 +96,10 @@ export class IgnoreRules {
     const { excludeFiles, ignoresCase, tracked } = repositoryAt(top, folder)
     this.#ignoresCase ||= ignoresCase
     // macOS may spell an accented name in another Unicode form than Git does.
-    for (const file of tracked)
-      for (let at = (below + file).normalize(); at !== '' && !this.#tracked.has(at); at = parentOf(at))
-        this.#tracked.add(at)
+    for (const file of tracked.map((each) => (below + each).normalize())) {
+      this.#trackedEntries.add(file)
+      for (let at = file; at !== '' && !this.#tracked.has(at); at = parentOf(at)) this.#tracked.add(at)
+    }
     return excludeFiles.flatMap((file) => this.#read(file, prefixOf(top, folder), below))
   }
 

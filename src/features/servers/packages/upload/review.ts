@@ -9,6 +9,7 @@ import { readRange, realFiles } from '../../../../std/os/files.ts'
 import { isObject } from '../../../../std/is-object.ts'
 import { quotedPath } from '../../volumes/core/image.ts'
 import type { PackageTree } from '../core/tree.ts'
+import { gapsIn } from './incomplete-checkout.ts'
 import { runtimeWarnings } from './runtimes.ts'
 
 export type Machine = { readonly platform: string; readonly arch: string; readonly abi: string }
@@ -36,6 +37,11 @@ export async function reviewUpload(
       programs.filter((program) => isUsed(program) && !tree.entries.has(tree.resolve(program) ?? '')).map(quotedPath),
       (names) =>
         `the command names ${names}, which the upload lacks; its top has ${namesOf([...tree.entries.keys()].filter((name) => !name.includes('/')).map(quotedPath))}`,
+    ),
+    listed(
+      gapsIn(directory, tree).map(({ name }) => quotedPath(name)),
+      (names) =>
+        `the upload lacks the content of ${names}, which Git keeps in a submodule or in LFS; if the server needs it, upload a complete clone`,
     ),
     listed(
       files.filter(isEnvFile).map(quotedPath),

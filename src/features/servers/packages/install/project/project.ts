@@ -18,9 +18,10 @@ import { unpackArchive } from '../../archive.ts'
 import { DiskSpace } from '../../disk-space.ts'
 import { environmentFolder, isInstalledPath } from '../../environment.ts'
 import { isReal } from '../../safe-paths.ts'
+import { outsideDependencies } from '../../upload/outside-dependencies.ts'
 import type { InstallPorts } from '../install.ts'
 import type { Installer } from '../installer.ts'
-import { failure, type Workspace } from '../workspace.ts'
+import { failure, LauncherFailsToo, type Workspace } from '../workspace.ts'
 import { nodeProjectOf, type NodeProject } from './node-project.ts'
 import { npmProjectInstaller } from './npm-ci.ts'
 import { pythonProjectOf, type PythonProject } from './python-project.ts'
@@ -53,6 +54,11 @@ export async function openProject(workspace: Workspace, source: Source, ports: I
   const files = new UploadFiles(root, tree)
   if (files.kindOf(command.directory) !== 'directory')
     throw failure(`the command runs in ${quotedPath(command.directory)}, which the upload lacks`)
+  const [outside] = command.installer === 'uv' ? outsideDependencies((file) => files.read(file), command) : []
+  if (outside !== undefined)
+    throw new LauncherFailsToo(
+      `${outside.file} needs ${quotedPath(outside.place)}, which is outside the upload; upload the folder that holds both, and set cwd to the project's folder`,
+    )
   const project =
     command.installer === 'npm' ? nodeProjectOf(files, command) : pythonProjectOf(files, command, settings)
   const adopt = (): ((file: string) => boolean) => {

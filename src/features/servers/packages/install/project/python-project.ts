@@ -99,7 +99,7 @@ function urlVariablesIn(line: string): UrlVariable[] {
 }
 
 /** The TOML in a script's inline metadata (PEP 723). */
-function scriptHeaderOf(script: string): string | null {
+export function scriptHeaderOf(script: string): string | null {
   const [, block] = /^# \/\/\/ script\n((?:#(?: .*)?\n)*)# \/\/\/$/m.exec(script.replaceAll('\r\n', '\n')) ?? []
   return block?.replaceAll(/^# ?/gm, '') ?? null
 }
