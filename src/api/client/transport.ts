@@ -1,10 +1,9 @@
 import { Readable } from 'node:stream'
-import { buildConnector, type Dispatcher } from 'undici'
+import type { Dispatcher } from 'undici'
 import { describeError, OperatingError } from '../../model/operating-error.ts'
-import type { Connector } from '../../net/http-client/direct-connection.ts'
 import { DirectPool } from '../../net/http-client/direct-pool.ts'
 import { openPool } from '../../net/http-client/http-pool.ts'
-import { isHandshakeTimeout, patientConnector } from '../../net/http-client/patient-connector.ts'
+import { isHandshakeTimeout, patientConnectorFor } from '../../net/http-client/patient-connector.ts'
 import { proxyFor, type Environment } from '../../net/http-client/proxy-settings.ts'
 import { sendRequest } from '../../net/http-client/send-request.ts'
 import type { Sender } from '../../net/http-client/sender.ts'
@@ -149,9 +148,7 @@ export class Transport {
       return direct
     }
     // A proxy makes the TCP connection itself, so only the handshake is left.
-    const connect = isDirect
-      ? patientConnector(buildConnector({ timeout: 0, allowH2: false, ...trusting(ca) }) as Connector, limits)
-      : { timeout: handshakeTimeoutMs, ...trusting(ca) }
+    const connect = isDirect ? patientConnectorFor(ca, limits) : { timeout: handshakeTimeoutMs, ...trusting(ca) }
     const pool = this.#otherPools.get(url) ?? openPool(origin, { connect, headersTimeout: 0, bodyTimeout: 0 }, env)
     this.#otherPools.set(url, pool)
     if (!isUpload(body)) return pool

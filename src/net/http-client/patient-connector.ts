@@ -2,7 +2,9 @@
  * undici has one time limit for the TCP connection and the TLS handshake together. But a machine that is down should be
  * given up soon, whereas one that has accepted the connection is up, and may only be busy. So this connector has two.
  */
+import { buildConnector } from 'undici'
 import type { Connector } from './direct-connection.ts'
+import { trusting } from './trust.ts'
 
 export type ConnectLimits = {
   /** Includes the lookup. */
@@ -42,3 +44,7 @@ export function patientConnector(connect: Connector, limits: ConnectLimits): Con
     return socket.once('close', end)
   }
 }
+
+/** For a pool of undici that uses no proxy. */
+export const patientConnectorFor = (ca: string | undefined, limits: ConnectLimits): Connector =>
+  patientConnector(buildConnector({ timeout: 0, allowH2: false, ...trusting(ca) }) as Connector, limits)
