@@ -6,7 +6,7 @@ import { schemaSize, schemaSizeMax } from '../../../expressions/json-schema.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { limits } from '../base/limits.ts'
 import { DefinitionError, type Path, type Problem } from './problems.ts'
-import { awsAdvice, scheduleOf } from './schedule.ts'
+import { dialectAdvice, scheduleOf } from './schedule.ts'
 import type { Definition, StepDefinition } from './schema.ts'
 import { expressionSources, isInterpolated } from '../../../expressions/template-syntax.ts'
 import { kindsWithSchema } from '../base/step-kinds.ts'
@@ -71,7 +71,7 @@ export function* lint(definition: Definition, sourceLine: SourceLine): Generator
   yield* lintLiterals(rest, [], sourceLine)
   for (const { path, call } of stepsOf(definition)) yield* lintStep(call, path)
   const schedule = scheduleOf(definition)
-  const message = schedule && awsAdvice(schedule)
+  const message = schedule && dialectAdvice(schedule)
   if (message !== null) yield { path: ['schedule'], message }
 }
 

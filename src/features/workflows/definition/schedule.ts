@@ -70,13 +70,37 @@ export function upcomingFirings(schedule: Schedule, after: number, count: number
 /** Why the pattern probably does not mean what its author intends, or null. */
 export function scheduleWarning({ cron }: Schedule): string | null {
   const fields = cron.trim().split(/\s+/)
+  const named = fields.length === 6 ? withNamedQuartzDays(fields) : null
+  if (named !== null)
+    return `here Monday is day 1, as in cron and Spring, but in Quartz it is day 2; if "${cron}" comes from Quartz, write "${named}", and otherwise * in place of ?`
   return unevenStepWarning(fields.length === 5 ? ['0', ...fields] : fields)
 }
 
 /** The start of the error for a pattern that cannot be read. */
 export function invalidScheduleText({ cron }: Schedule): string {
-  const advice = awsAdvice({ cron })
+  const advice = dialectAdvice({ cron })
   return advice === null ? 'invalid schedule' : `invalid schedule (${advice})`
+}
+
+/** What to write instead of a pattern that comes from another scheduler, and would fire at other times here. Or null. */
+export const dialectAdvice = (schedule: Schedule): string | null => awsAdvice(schedule) ?? quartzAdvice(schedule)
+
+/** Seven fields with a `?` are the form of Quartz. Six are Spring's too, so they only get a warning. */
+function quartzAdvice({ cron }: Schedule): string | null {
+  const fields = cron.trim().split(/\s+/)
+  const named = fields.length === 7 ? withNamedQuartzDays(fields) : null
+  return (
+    named &&
+    `here Monday is day 1 of the week, but in Quartz it is day 2; if "${cron}" comes from Quartz, write "${named}"`
+  )
+}
+
+/** Null if the days mean the same in Quartz and here, or if Quartz would not accept them. */
+function withNamedQuartzDays(fields: readonly string[]): string | null {
+  const days = fields[5] ?? ''
+  const numbers = days.replaceAll(/[#/]\d+/g, '')
+  if (fields[3] !== '?' || !/[1-7]|^L$/i.test(numbers) || numbers.includes('0') || days === '1-7') return null
+  return fields.with(5, days.split(',').map(namedDays).join()).join(' ')
 }
 
 /**
@@ -86,17 +110,20 @@ export function invalidScheduleText({ cron }: Schedule): string {
 export function awsAdvice({ cron }: Schedule): string | null {
   const fields = cron.trim().split(/\s+/)
   if (fields.length !== 6 || (fields[2] !== '?' && fields[4] !== '?')) return null
-  const days = (fields[4] ?? '').split(',').map(namedAwsDays).join()
+  const days = (fields[4] ?? '').split(',').map(namedDays).join()
   const meant = [...fields.slice(0, 4), days].map((field) => (field === '?' ? '*' : field)).join(' ')
   return `the first of six fields of a schedule is seconds; if "${cron}" ends with a year, as at AWS, write "${meant}"`
 }
 
 const dayNames = ['SUN', 'MON', 'TUE', 'WED', 'THU', 'FRI', 'SAT']
 
-/** AWS counts the days of the week from Sunday as 1, and cron from Sunday as 0. Names mean the same in both. */
-function namedAwsDays(part: string): string {
+/** AWS and Quartz count the days of the week from Sunday as 1, and cron from Sunday as 0. Names mean the same in both. */
+function namedDays(part: string): string {
   if (part.toUpperCase() === 'L') return 'SAT'
   const named = part.replaceAll(/(?<![#/\d])[1-7]/g, (day) => dayNames[Number(day) - 1] ?? day)
+  const [from = -1, to = -1] = named.split('-').map((day) => dayNames.indexOf(day.toUpperCase()))
+  // Here a range cannot go on into the next week.
+  if (to !== -1 && from > to) return [...dayNames.slice(from), ...dayNames.slice(0, to + 1)].join()
   // From a single day, cron would step on to 7, which is Sunday again.
   return named.replace(/^([A-Z]{3})\//i, '$1-SAT/')
 }
