@@ -1,6 +1,7 @@
 /** Prints runs and their reports. */
 import type { ReportView, RunSummary, RunView, StepView } from '../../features/workflows/api/schemas.ts'
 import { stringifyExact } from '../../std/json/exact-json.ts'
+import { counted } from '../../std/text/plural.ts'
 import { amountAndMessage } from '../../std/text/progress.ts'
 import { printPairs, printRows, timeText } from './printers.ts'
 import { say, type Terminal } from './terminal.ts'
@@ -23,7 +24,7 @@ function progressText({ progress, total, message }: NonNullable<StepView['progre
 }
 
 export function stepDetail(step: StepView): string {
-  const { items, attempts, polls, node, childRun, message, error, compensation, signalled } = step
+  const { items, attempts, polls, pages, node, childRun, message, error, compensation, signalled } = step
   const progress = [step, ...(items ?? [])].map((task) => (task.compensation ?? task).progress).find(Boolean)
   const delayed = items
     ?.map((task) => task.compensation ?? task)
@@ -31,6 +32,7 @@ export function stepDetail(step: StepView): string {
   const known = items?.filter((item) => item.known).length
   const details = [
     items && `${items.filter((item) => item.finishedAt !== undefined).length}/${items.length} items`,
+    pages !== undefined && counted(pages, 'page'),
     known && `${known} skipped by once`,
     step.known && 'skipped by once',
     node && `on ${node}`,

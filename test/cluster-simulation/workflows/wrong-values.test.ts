@@ -1,5 +1,8 @@
 /** A run fails rather than go on with a wrong value. */
+import { readFileSync } from 'node:fs'
 import { expect, it } from 'vitest'
+import { parse } from 'yaml'
+import { stepDetail } from '../../../src/cli/printers/run-printers.ts'
 import { withApi } from '../apis/with-api.ts'
 
 const byLink = { items: 'output.body.items', while: 'output.next != null', next: '${{ output.next }}' }
@@ -41,6 +44,32 @@ it('fails a step that pages by links if the API gives a cursor, and its advice w
       api.serve = () => answer
       expect((await run(paging({}))).error.message).toContain('there are more pages')
     }
+  }))
+
+const manual = (page: string) => readFileSync(new URL(`../../../docs/${page}`, import.meta.url), 'utf8')
+
+it("reads every page with the manual's recipes, and says how many", () =>
+  withApi({}, async ({ api, run }) => {
+    const { contacts } = parse(/name: contacts\n[^`]*/.exec(manual('servers/http-apis.md'))[0]).steps
+    const [, condition, next] = /A path in the body.*?`(.*?)`.*?`(.*?)`/.exec(manual('reference/workflows/data.md'))
+    const byPath = { items: 'output.body.results', while: condition, next: parse(next) }
+    const cursor = { paging: { next: { after: 'c2' } } }
+    for (const [pages, first, last, asked] of [
+      [contacts.pages, cursor, {}, '/contacts?after=c2'],
+      [contacts.pages, cursor, { paging: { prev: { before: 'c2' } } }, '/contacts?after=c2'],
+      [contacts.pages, cursor, { paging: { next: null } }, '/contacts?after=c2'],
+      [contacts.pages, cursor, { paging: null }, '/contacts?after=c2'],
+      [byPath, { nextRecordsUrl: '/query/01g-2000' }, { done: true }, '/query/01g-2000'],
+    ]) {
+      api.requests.length = 0
+      api.serve = () => ({ body: api.requests.length === 1 ? { results: [1], ...first } : { results: [2], ...last } })
+      const { a } = (await run({ steps: { a: { ...contacts, tool: 's__get', pages } } })).steps
+      expect([last, a.output, a.pages, stepDetail(a)]).toEqual([last, [1, 2], 2, '2 pages'])
+      const { path, query } = api.requests[1]
+      expect(`${path}?${query}`).toContain(asked)
+    }
+    const each = await run({ steps: { a: { ...contacts, tool: 's__get', forEach: '${{ [1, 2, 3] }}' } } })
+    expect([each.steps.a.pages, each.steps.a.items.map(({ pages }) => pages)]).toEqual([3, [1, 1, 1]])
   }))
 
 it('accepts a last page, and a deliberate stop', () =>

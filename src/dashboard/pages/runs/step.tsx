@@ -37,6 +37,7 @@ export function StepDetail({ run, task }: { run: Run; task: RunTask }): VNode {
               // A group's number is the sum of its members', which would look like retries.
               Attempts: (!task.isGroup && task.attempts) || undefined,
               Polls: task.polls,
+              'Pages read': task.pages,
               Started: task.startedAt && formatTime(task.startedAt),
               Wakes: task.wakeAt && formatTime(task.wakeAt),
               Child: childRun && <a href={link('runs', childRun)}>{step.workflow}</a>,

@@ -100,6 +100,7 @@ const task = z.object({
   ]),
   attempts: z.int(),
   polls: z.int().optional(),
+  pages: z.int().optional().describe('How many pages a step with `pages` has read.'),
   node: z.string().optional(),
   server: z.string().optional(),
   tool: z.string().optional().describe('The tool that a model has chosen.'),

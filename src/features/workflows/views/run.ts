@@ -25,7 +25,7 @@ import { memoryView } from './memory.ts'
 import type { RunSummary, RunView, StepView, TaskView } from '../api/schemas.ts'
 import { isQuarantined, quarantineReason } from '../state/probation.ts'
 import { isFinished, type Payload, type Run, type RunSpec, type Task } from '../state/records.ts'
-import { enclosingOf, lineageOf, parseTaskKey, pathIn, stepNameOf, taskKey } from '../base/task-key.ts'
+import { enclosingOf, lineageOf, parseTaskKey, partKey, pathIn, stepNameOf, taskKey } from '../base/task-key.ts'
 import { leftUndone } from './left-undone.ts'
 import { outlineOf } from './plan.ts'
 import { runTraceId } from '../../observability/tracing/run-spans.ts'
@@ -203,11 +203,24 @@ function summaryOfTasks(items: readonly TaskView[]): Partial<StepView> {
   return {
     status: statusesByUrgency.find((status) => statuses.has(status)) ?? 'pending',
     attempts: items.reduce((sum, item) => sum + item.attempts, 0),
+    pages: pagesOfAll(items),
     startedAt: startedAt === Infinity ? undefined : startedAt,
     finishedAt: finishedAt === Infinity ? undefined : finishedAt,
     error: items.find(({ error }) => error !== undefined)?.error,
     items,
   }
+}
+
+/** A wrong `pages.while` ends a step after its first page, and only this number shows that. */
+function pagesReadBy({ tasks }: RunSnapshot, key: string): number {
+  let count = 0
+  while (tasks.get(partKey(key, 'page', count))?.status === 'succeeded') count += 1
+  return count
+}
+
+function pagesOfAll(items: readonly TaskView[]): number | undefined {
+  const counts = items.flatMap(({ pages }) => pages ?? [])
+  return counts.length === 0 ? undefined : counts.reduce((sum, count) => sum + count)
 }
 
 const hasRunToEnd = (task: Task | undefined): boolean => task?.finishedAt !== undefined && task.status !== 'cancelled'
@@ -253,7 +266,8 @@ function stepView(
   const items = Array.from({ length }, (_, item) => taskView(snapshot, step, taskKey(step.name, item), read))
   const attempts = items.reduce((sum, item) => sum + item.attempts, 0)
   const valuesOmitted = view.valuesOmitted ?? items.find((item) => item.valuesOmitted)?.valuesOmitted
-  return { ...view, attempts, valuesOmitted, output: read && items.map(({ output }) => output ?? null), items }
+  const pages = pagesOfAll(items)
+  return { ...view, attempts, pages, valuesOmitted, output: read && items.map(({ output }) => output ?? null), items }
 }
 
 export function taskView(snapshot: RunSnapshot, step: Step, key: string, read: ReadValue | undefined): TaskView {
@@ -276,6 +290,7 @@ export function taskView(snapshot: RunSnapshot, step: Step, key: string, read: R
     status: publicStatus(task, compensation),
     attempts,
     polls,
+    pages: kind === 'pages' && startedAt !== undefined ? pagesReadBy(snapshot, key) : undefined,
     node,
     server,
     tool: task.tool,
