@@ -70,3 +70,11 @@ it('lists the commands that start and change a cluster in the first group', asyn
 it('prints the version for "quorate version"', async () => {
   expect(await runAgainst('', ['version'])).toEqual({ code: 0, stdout: '1.2.3\n', stderr: '' })
 })
+
+it.each(['add', 'update'])('shows the options of server %s in short groups, the usual ones first', (verb) => {
+  const help = commandAt(program, ['server', verb]).command.helpInformation()
+  const groups = help.split('\n\n').filter((part) => /^ {2}-/m.test(part))
+  expect(groups[0]).toMatch(/^Usual options:[^]*--env[^]*--upload/)
+  expect(groups.at(-1)).toMatch(/^Other options:[^]*--set[^]*--help/)
+  expect(Math.max(...groups.map((group) => group.match(/^ {2}-/gm).length))).toBeLessThanOrEqual(10)
+})

@@ -21,6 +21,8 @@ export type ClusterFacts = {
   readonly guards?: Guards
   /** Where a server with a host folder is to stay. */
   readonly node?: string | undefined
+  /** The cluster has one node, so there is nothing to say about where a server runs. */
+  readonly isAlone?: boolean
 }
 type Guards = { readonly allowCommands: boolean | 'sandboxed'; readonly allowHosts: readonly string[] }
 
@@ -94,7 +96,7 @@ function stateNoteOf(entry: Entry): string {
 export function newServerDefaults(
   entry: Entry,
   state: StateAnswer,
-  { authentication, guards, node }: ClusterFacts,
+  { authentication, guards, node, isAlone = false }: ClusterFacts,
 ): { keys: Entry; notes: string[]; hostNotes: string[] } {
   const keys: Record<string, unknown> = progressDefault(entry)
   const notes: string[] = []
@@ -121,7 +123,7 @@ export function newServerDefaults(
   if (!isObject(placement)) return { keys, notes, hostNotes }
   if (node !== undefined && writesToHost(entry) && !choosesNodes(placement)) {
     keys['placement'] = { ...placement, replicas: 1, where: { node } }
-    return { keys, notes: [...notes, hostFolderNote(node)], hostNotes }
+    return { keys, notes: isAlone ? notes : [...notes, hostFolderNote(node)], hostNotes }
   }
   if (placement['replicas'] !== undefined) return { keys, notes, hostNotes }
   const spread = { ...placement, users: placement['users'] === undefined ? 'spread' : placement['users'] }
@@ -132,6 +134,7 @@ export function newServerDefaults(
     (placement['users'] !== undefined || maySpread(entry, placement))
   // Copies of a stdio server do not share their state. The key also takes effect if the users stop being spread.
   keys['placement'] = { ...(spreads ? spread : placement), replicas: 1 }
+  if (isAlone) return { keys, notes, hostNotes }
   const isSingle = placement['exclusive'] === true || (Boolean(completed['volume']) && !(isOfUsers && authentication))
   if (spreads)
     notes.push("spreads its users' processes over all eligible nodes; to keep them on N nodes, use --replicas N")

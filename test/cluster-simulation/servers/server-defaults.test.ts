@@ -85,3 +85,16 @@ it('gives the same defaults to every spelling of a command', () =>
       expect(definition, JSON.stringify(entry)).toMatchObject({ command: 'npx', package: true, isolation: 'principal' })
     }
   }))
+
+it.each([
+  [1, false],
+  [3, true],
+])('speaks of replicas only if there is a choice of nodes (%i)', (nodes, hasChoice) =>
+  simulate({ scripts, nodes }, async (cluster) => {
+    for (const state of ['unknown', 'stateless']) {
+      const { defaults, definition } = await cluster.admin('POST /servers', { name: state, command: 'notes', state })
+      expect(defaults.join().includes('--replicas')).toBe(hasChoice)
+      expect([defaults[0], definition.placement.replicas]).toEqual([expect.stringContaining('data'), 1])
+    }
+  }),
+)

@@ -31,6 +31,7 @@ import {
   withAnswer,
 } from './server-defaults.ts'
 import { entryFrom, takesEntry, type EntryOptions } from './server-entry.ts'
+import { groupOptions } from './option-groups.ts'
 import { isBundleFile } from './server-file.ts'
 import {
   notesOf,
@@ -96,7 +97,7 @@ export function addServer(program: Command, context: CommandContext): void {
         return exitCodes.done
       }),
   )
-  waits(takesUpload(takesEntry(verb('add <name>', 'register a server in the whole cluster', add))))
+  const adding = waits(takesUpload(takesEntry(verb('add <name>', 'register a server in the whole cluster', add))))
     .addOption(
       new Option('--catalog <id[@version]>', 'add a published server that "server search" lists').conflicts([
         'file',
@@ -104,7 +105,7 @@ export function addServer(program: Command, context: CommandContext): void {
       ]),
     )
     .option('--yes', 'do not ask before adding a server from the catalog')
-  waits(
+  const updating = waits(
     takesUpload(takesEntry(verb('update <name>', 'change keys of a registered server, replica by replica', update))),
   )
     .option('--dry-run', 'show what would change, and change nothing')
@@ -116,6 +117,7 @@ export function addServer(program: Command, context: CommandContext): void {
         "with --upload: deploy each change until interrupted, and print the server's stderr",
       ).conflicts(['dryRun', 'force', 'wait']),
     )
+  for (const command of [adding, updating]) groupOptions(command)
   waits(takesAllowances(verb('allow <name>', "add hosts or paths to a registered server's sandbox", allow)))
   waits(verb('enable <name>', 'start a disabled server', enable))
   verb('disable <name>', 'stop a server on all nodes and keep its definition', disable)

@@ -80,6 +80,7 @@ export function handleServerChanges(
     authentication: hasAuthentication(),
     guards: registry.config.registry,
     node: changes.nodeForHostFolder(),
+    isAlone: views.nodes().length === 1,
   })
 
   handleWholeEntries(operations, { registry, changes, queries, affected, facts })
