@@ -20,6 +20,15 @@ export function memoryVolumes(system: MemoryFileSystem, access: Access, frozen: 
         heldInodes: () => null,
       }
     },
+    // A scripted server writes a file in one step, so none is ever open.
+    openFilesOf: () => ({
+      rewritten: async () => new Set(),
+      closedAmong: (inodes) => inodes,
+      countAsLogs: async () => undefined,
+      noteOwnProcesses: () => undefined,
+      hasLostProcess: () => false,
+      release: () => undefined,
+    }),
   }
 }
 

@@ -31,6 +31,10 @@ const settings = z.strictObject({
     about: "limit on the size of all users' volumes together; 8 GiB if omitted",
   }),
   home: flag({ default: false, about: "make the volume the server's $HOME" }),
+  tmp: flag({
+    default: true,
+    about: "keep a sandbox's /tmp in the volume, if that is the home; otherwise it is in memory",
+  }),
   exclude: textList({
     about: 'paths in the volume that are not stored, such as caches',
     expected: 'a list of relative paths in which *, ? and ** are wildcards, for example [cache/**, "**/*.log"]',
@@ -46,13 +50,14 @@ function isPattern(text: string): boolean {
 }
 
 /** An entry without the newer keys must yield what earlier releases derive from it. */
-function withoutUnset({ bytesMax, per, totalBytesMax, home, exclude }: z.output<typeof settings>): VolumeSettings {
+function withoutUnset({ bytesMax, per, totalBytesMax, home, tmp, exclude }: z.output<typeof settings>): VolumeSettings {
   const total = totalBytesMax ?? (per === 'principal' ? bytesMaxDefaults.total : null)
   return {
     bytesMax: bytesMax ?? bytesMaxDefaults[per ?? 'server'],
     ...(per !== null && { per }),
     ...(total !== null && { totalBytesMax: total }),
     ...(home && { home }),
+    ...(!tmp && { tmp }),
     ...(exclude.length > 0 && { exclude }),
   }
 }

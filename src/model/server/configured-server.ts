@@ -111,6 +111,8 @@ export type ConfiguredServer = {
         /** Added to the minimal environment (PATH, HOME, USER, LANG, TMPDIR, ...). */
         readonly env: Readonly<Record<string, string>>
         readonly cwd: string | null
+        /** Set for a process whose volume has a path of its own, at which a sandbox shows it. */
+        readonly volumePath?: string | undefined
         /** Set for a sandboxed server that was registered through the API. */
         readonly sandboxBounds?: SandboxBounds
         /**

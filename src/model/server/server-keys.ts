@@ -61,6 +61,7 @@ export const serverKeys = {
       exclude: { level: 4 },
       per: { level: 6 },
       totalBytesMax: { ...live, level: 6 },
+      tmp: { level: 14 },
     },
   },
   package: {

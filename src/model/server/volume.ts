@@ -9,6 +9,8 @@ export type VolumeSettings = {
   readonly home?: true
   /** Patterns of paths that are not stored. */
   readonly exclude?: readonly string[]
+  /** A sandbox keeps /tmp in memory, although the volume is the home. */
+  readonly tmp?: false
 }
 
 export const volumeOwners = ['server', 'principal'] as const
@@ -26,6 +28,16 @@ export function hasUserVolumes(server: Definition): boolean {
 }
 
 export const volumeVariable = 'QUORATE_VOLUME'
+
+/** Where a sandbox shows a volume, unless that has data from before feature level 14. */
+export const fixedVolumePath = '/volume'
+
+/** The folder of a volume that a sandbox shows as /tmp. */
+export const tmpFolder = '.sandbox-tmp'
+
+/** Marks the empty files and directories that the node makes in a volume to mount something. They are not stored. */
+export const mountPointMode = 0o1500
+export const isMountPoint = (mode: number): boolean => (mode & 0o1777) === mountPointMode
 
 /** Stays unexpanded in a definition, because only the node that runs the server knows the directory. */
 export const volumeReference = `\${${volumeVariable}}`

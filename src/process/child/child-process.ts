@@ -10,7 +10,7 @@ import { LineSplitter } from './line-splitter.ts'
 import { LogBudget } from './log-budget.ts'
 import { MaskedLines } from './masked-lines.ts'
 import { readPaced } from './paced-reader.ts'
-import { endGroup, signalGroup } from './process-group.ts'
+import { endGroup, signalGroup, takeAtOnce, type StepTaker } from './process-group.ts'
 import { TurnBudget } from '../../std/turn-budget.ts'
 import type { ConfiguredServer } from '../../model/server/configured-server.ts'
 import type { RefusalSource } from '../../model/server/refusal.ts'
@@ -84,6 +84,7 @@ export class Child {
   #denial: string | null = null
   #drainTimer: Timer | null = null
   #hasEnded = false
+  #wasSignalled = false
   #flushStderr: (() => void) | undefined
 
   constructor(options: ChildOptions, events: ChildEvents, confinement?: Confinement) {
@@ -139,21 +140,34 @@ export class Child {
 
   /**
    * Terminates the whole group: closes stdin, waits `graceMs`, then sends SIGTERM and SIGKILL. Pass 0 for a child that
-   * no longer responds. Must be called only once.
+   * no longer responds. Must be called only once. `takeStep` gets the steps that reach a process which still runs.
    */
-  async end(graceMs: number): Promise<void> {
-    const { clock, limits, log, records } = this.#options
-    this.#process.stdin?.end()
+  async end(graceMs: number, takeStep = takeAtOnce, termGraceMs = this.#options.limits.termGraceMs): Promise<void> {
+    const { clock, log, records } = this.#options
+    const limits = { ...this.#options.limits, termGraceMs }
+    const step: StepTaker = (next) => {
+      if (this.#process.exitCode !== null || this.#process.signalCode !== null) return takeAtOnce(next)
+      this.#wasSignalled ||= next.isSignal
+      return takeStep(next)
+    }
+    await step({ isSignal: false, take: () => void this.#process.stdin?.end() })
     const group = this.#process.pid
     if (group !== undefined) {
       const terminate = this.#confinement?.terminate.bind(this.#confinement)
-      if (await endGroup({ group, clock, limits, graceMs, terminate })) records.remove(group)
+      if (await endGroup({ group, clock, limits, graceMs, terminate, takeStep: step })) records.remove(group)
       else log.error('upstream-process-stays', { group })
     }
     this.#release('was stopped')
     await this.#closed()
     this.#options.resources.remove(this.#tree)
     this.#confinement?.close()
+  }
+
+  /** After `end`: whether the process has ended with an error, or by a signal other than the SIGTERM of its stop. */
+  get hasCrashed(): boolean {
+    const { exitCode, signalCode } = this.#process
+    // Launchers and bubblewrap report a child's SIGTERM as code 143.
+    return exitCode !== 0 && !(this.#wasSignalled && (signalCode === 'SIGTERM' || exitCode === 143))
   }
 
   /** The masked line of stderr that best explains why the process ended (last-words.ts). */

@@ -59,6 +59,14 @@ function livingMember(group: number, known: number): number | null {
   }
 }
 
+/** One step of a stop: the end of the process's input, or a signal. */
+export type StopStep = { readonly isSignal: boolean; readonly take: () => void }
+
+/** Lets the owner of a process choose the instant of a step, and inspect the process before it. */
+export type StepTaker = (step: StopStep) => Promise<void>
+
+export const takeAtOnce: StepTaker = ({ take }) => Promise.resolve(take())
+
 export type EndGroupOptions = {
   readonly group: number
   readonly clock: Clock
@@ -67,16 +75,16 @@ export type EndGroupOptions = {
   readonly graceMs: number
   /** Replaces SIGTERM to the whole group. */
   readonly terminate?: (() => void) | undefined
+  readonly takeStep?: StepTaker | undefined
 }
 
 /** Waits `graceMs`, then sends SIGTERM and SIGKILL to the group. Returns false if a process survives. */
 export async function endGroup(options: EndGroupOptions): Promise<boolean> {
-  const { group, clock, limits } = options
+  const { group, clock, limits, takeStep = takeAtOnce } = options
   if (await isGoneWithin(options, options.graceMs)) return true
-  if (options.terminate === undefined) signalGroup(group, 'SIGTERM')
-  else options.terminate()
+  await takeStep({ isSignal: true, take: options.terminate ?? (() => signalGroup(group, 'SIGTERM')) })
   if (await isGoneWithin({ group, clock }, limits.termGraceMs)) return true
-  signalGroup(group, 'SIGKILL')
+  await takeStep({ isSignal: true, take: () => signalGroup(group, 'SIGKILL') })
   return isGoneWithin({ group, clock }, limits.killWaitMs)
 }
 

@@ -69,15 +69,19 @@ export function hiddenFile(
 }
 
 /** A settings directory such as `~/.name`, which the server misses in its own home and the node's user has. */
-export function missedInHome(stderr: readonly string[], home: string, facts: SandboxFacts): string | undefined {
+export function missedInHome(
+  stderr: readonly string[],
+  home: Readonly<Record<'onNode' | 'shown', string>>,
+  facts: SandboxFacts,
+): string | undefined {
   const names = stderr
     .filter((line) => /not found/i.test(line) || missing.test(line))
-    .flatMap((line) => /^\.[\w-]+/.exec(line.split(`${home}/`)[1] ?? '')?.[0] ?? [])
+    .flatMap((line) => /^\.[\w-]+/.exec(line.split(`${home.shown}/`)[1] ?? '')?.[0] ?? [])
   const isOnNode = (file: string): boolean =>
     !facts.privatePaths.some((each) => isWithin(file, each) || isWithin(each, file)) && existsSync(file)
   const name = names
     .slice(-namesMax)
-    .find((each) => !existsSync(path.join(home, each)) && isOnNode(path.join(homedir(), each)))
+    .find((each) => !existsSync(path.join(home.onNode, each)) && isOnNode(path.join(homedir(), each)))
   return name && `~/${name}`
 }
 

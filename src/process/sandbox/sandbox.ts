@@ -50,6 +50,7 @@ import { releaseOnOutput, withStartGuard } from './start-guard.ts'
 import { findOnPath, type Bubblewrap } from './support.ts'
 import { systemFiles } from './system-files.ts'
 import { versionManagerNeeds, type ManagerNeeds } from './version-managers.ts'
+import { VolumeView } from './volume-view.ts'
 
 /** One run of a stdio server under bubblewrap, with its network. */
 export class Sandbox implements Confinement {
@@ -63,6 +64,7 @@ export class Sandbox implements Confinement {
   readonly #reports: SandboxReports
   #mounts: readonly Mount[] = []
   #home = ''
+  #volume: VolumeView | null = null
   #network: SandboxNetwork | null = null
   /** How many bubblewrap processes lie outside the sandbox. */
   #monitors = 1
@@ -108,14 +110,17 @@ export class Sandbox implements Confinement {
     const toRead = (target: string): Refusal => ({ kind: 'read', target, isAllowable: true })
     const { server, link } = this.#options
     const volume = server.volume?.home ? link.env[volumeVariable] : undefined
-    const missed = missedInHome(lines, volume ?? homeOf(this.#host.dataDir, server), facts)
+    const home = volume ?? homeOf(this.#host.dataDir, server)
+    const missed = missedInHome(lines, { onNode: home, shown: this.#shown(home) }, facts)
     const inHome = missed === undefined ? credentialRefusals(failure, this.#settings) : [toRead(missed)]
     const hidden = hiddenFile(lines, facts)?.path
     // A path that the entry names was reported at the start.
     const isNew = hidden !== undefined && !named.some((each) => each.path === hidden)
     const others = isNew ? [toRead(hidden)] : this.#fileRefusals(failure)
     for (const refusal of this.#underRules(inHome.length > 0 ? inHome : others)) this.#reports.onRefusal?.(refusal)
-    return inHome[0] === undefined ? denialIn(lines, facts) : `the sandbox hides ${inHome[0].target}`
+    if (inHome[0] !== undefined) return `the sandbox hides ${inHome[0].target}`
+    const isStale = !this.#reports.isPrivate && this.#volume?.isKeptFileIn(lines) === true
+    return isStale ? staleTmpAdvice(server.name) : denialIn(lines, facts)
   }
 
   onRefusal(listener: (refusal: Refusal) => void): void {
@@ -152,6 +157,10 @@ export class Sandbox implements Confinement {
     for (const resource of this.#resources.splice(0)) resource.close()
   }
 
+  #shown(onNode: string): string {
+    return this.#volume?.shown(onNode) ?? onNode
+  }
+
   #privatePaths(): string[] {
     return [this.#host.dataDir, ...this.#host.privatePaths()].map((each) => path.resolve(each))
   }
@@ -159,7 +168,7 @@ export class Sandbox implements Confinement {
   #fileRefusals(failure: Parameters<RefusalSource['explain']>[0]): Refusal[] {
     // Only a link into the node's home is read-only in the server's.
     const answer = isReadOnlyFailure(failure)
-      ? failure.answer.replaceAll(`${this.#home}/`, () => `${homedir()}/`)
+      ? failure.answer.replaceAll(`${this.#shown(this.#home)}/`, () => `${homedir()}/`)
       : failure.answer
     return fileRefusals({ ...failure, answer }, this.#mounts, this.#options.link.sandboxBounds?.allowPaths ?? [])
   }
@@ -186,7 +195,9 @@ export class Sandbox implements Confinement {
     const managers = versionManagerNeeds(program, searchPath, cwd, process.env)
     const home = homeOf(this.#host.dataDir, server)
     this.#home = link.env['HOME'] ?? home
-    const mounts = (this.#mounts = this.#planMounts(home, launcher, managers))
+    const mounts = this.#planMounts(home, launcher, managers)
+    const volume = (this.#volume = this.#viewOfVolume(mounts))
+    this.#mounts = [...(volume?.aliases ?? []), ...mounts]
     this.#warnOfSettings(launcher, mounts)
     const gpus = link.gpus && gpuAccess(link.gpus)
     if (gpus !== undefined && gpus.missing.length > 0) {
@@ -208,7 +219,7 @@ export class Sandbox implements Confinement {
         ...inheritedEnvironment(own),
         ...(server.volume?.home && launcherHome({ HOME: home })),
         HOME: home,
-        TMPDIR: '/tmp',
+        TMPDIR: volume?.keepsTmp ? '/dev/shm' : '/tmp',
         ...programDefaults,
         ...managers.env,
         ...launcher.env,
@@ -216,8 +227,9 @@ export class Sandbox implements Confinement {
         ...gpus?.env,
       },
     }
+    const shown = volume?.apply(plain) ?? plain
     const line = commandLine(
-      server.listen ? withListenAdapter(plain, { ...server.listen, server: server.name }) : plain,
+      server.listen ? withListenAdapter(shown, { ...server.listen, server: server.name }) : shown,
     )
     this.#watchMasks(mounts)
     const child = spawnWith(line, own !== null, standing)
@@ -231,6 +243,14 @@ export class Sandbox implements Confinement {
     const enforcer = standing.cgroup === null ? 'sampler' : 'cgroup'
     log.info('sandbox-started', { group: child.pid, network, memoryLimit: memory === null ? 'none' : enforcer })
     return child
+  }
+
+  #viewOfVolume(mounts: readonly Mount[]): VolumeView | null {
+    const { link, server } = this.#options
+    const directory = link.env[volumeVariable]
+    if (link.volumePath === undefined || directory === undefined) return null
+    const wantsTmp = this.#home === directory && server.volume?.tmp !== false
+    return new VolumeView({ directory, path: link.volumePath, wantsTmp }, mounts)
   }
 
   #warnOfSettings(launcher: LauncherNeeds, mounts: readonly Mount[]): void {
@@ -359,6 +379,9 @@ export class Sandbox implements Confinement {
     this.#options.onStderr?.(`quorate: the server ${reason}`)
   }
 }
+
+const staleTmpAdvice = (server: string): string =>
+  `its volume keeps /tmp, where an earlier process has left a file that it names; to start with an empty /tmp each time, run "quorate server update ${server} --set volume.tmp=false"`
 
 const tmpBytesDefault = 2 ** 30
 const certificateVariables = [

@@ -35,8 +35,8 @@ async function withVolume(cluster, limits) {
     acknowledged: [],
     counts: { unknown: 0, fenced: 0, merges: 0, starts: 0, keptAtExit: 0 },
     /**
-     * What a server saved at its exit. The next process must find it, unless another node claims the volume or the disk
-     * fails.
+     * What a server saved at its exit. The next process must find it, unless another node claims the volume, or its own
+     * node crashes.
      */
     saved: null,
     onAnswer: null,
@@ -141,7 +141,7 @@ function faultsOf(cluster, world) {
     () => void cluster.send(adminKey, 'PATCH /servers/s', { placement: { where: null } }),
     () => void cluster.send(adminKey, 'POST /servers/s/restart', {}),
     ({ children }) => children.forEach((process) => process.exit(1)),
-    (machine) => (machine.kill(), startLater(machine)),
+    (machine) => (machine.kill(), forgetSaved(machine), startLater(machine)),
     // The server exits by itself, perhaps while its node has no majority.
     ({ id, children }) => {
       if (random.below(2) === 0) time.after(random.below(3000), isolate(cluster, id))

@@ -90,6 +90,7 @@ export class ScriptedProcess implements Link {
   #onRefusal
   #lastWords = ''
   #hasEnded = false
+  #exitCode = 0
   #isPipeFull = false
 
   constructor(machine: Machine, options, events: LinkEvents) {
@@ -179,6 +180,7 @@ export class ScriptedProcess implements Link {
   exit(code: number, lastWords = ''): void {
     if (!this.isAlive) return
     this.isAlive = false
+    this.#exitCode = code
     this.exitedAt = this.machine.time.elapsed
     this.#lastWords = this.options.mask?.(lastWords) ?? lastWords
     for (const listener of this.#onExit) listener()
@@ -248,9 +250,11 @@ export class ScriptedProcess implements Link {
   async close(): Promise<void> {
     this.closedAt = Math.min(this.closedAt, this.machine.time.elapsed)
     this.end('was stopped')
+    if (this.isAlive) await this.#events.takeStep?.({ isSignal: false, take: () => undefined })
     if (this.isAlive && this.#behavior !== null) await this.node.sleep(this.#stop.stopMs ?? 5)
     if (this.isAlive) this.#stop.onStop?.()
     this.exit(0)
+    this.#events.exited?.(this.#exitCode !== 0)
   }
 
   async notify(): Promise<void> {}

@@ -3,9 +3,9 @@ import { expect } from 'vitest'
 import { apiKeysOf, keyOf, send, sendUntil } from '../security/principals.ts'
 import { cluster, quorateWith, running, token, usePackageCluster } from './package-bed.ts'
 
-export function useTeamCluster(allowCommands: true | 'sandboxed') {
+export function useTeamCluster(allowCommands: true | 'sandboxed', registry = {}) {
   const apiKeys = apiKeysOf({ admin: 'admin', ada: 'client', bob: 'client' })
-  usePackageCluster(() => ({ config: { registry: { allowCommands }, auth: { apiKeys } } }))
+  usePackageCluster(() => ({ config: { registry: { allowCommands, ...registry }, auth: { apiKeys } } }))
 }
 
 export const admin = (...args: string[]) => quorateWith({ QUORATE_API_KEY: keyOf('admin') }, ...args)

@@ -10,7 +10,7 @@ import { isBelowAny, overflowOf, usageOf, type Entry, type Image } from '../volu
 import { awaitHandOver, type HandOverParts } from '../volumes/hand-over.ts'
 import { awaitHolder } from '../volumes/handlers.ts'
 import { ChunkReader, loadImage, replicateLayer, writeLayer, type LayerSource } from '../volumes/layers.ts'
-import { layerPrefix, nonceLimit, type VolumeRecord } from '../volumes/state.ts'
+import { layerPrefix, nonceLimit, placed, type VolumeRecord } from '../volumes/state.ts'
 import {
   readUserVolumeKey,
   releaseUserVolume,
@@ -48,7 +48,7 @@ export async function transferVolume(
   for (let attempt = 0; attempt < attemptsMax; attempt += 1) {
     await Promise.all(names.map((name) => endProcess(ports, read(name))))
     // This entry also brings the last checkpoints of those processes to this node.
-    await state.propose('create', { name: names[1], principal })
+    await state.propose('create', { name: names[1], principal, ...placed(state) })
     const [source, target] = names.map(read)
     if (source === undefined) return null
     const problem = target === undefined ? keptChanging : await merge(ports, source, target, bytesMax)

@@ -3,7 +3,8 @@
  *
  * No call is writing, but the server may write in the background, so its processes are frozen meanwhile. A second scan
  * confirms that nothing changed during the read. It fails only if a writer was not frozen, such as one in a container,
- * and then the capture reads again. The result is what a kill of the server at that instant would have left.
+ * and then the capture reads again. The result is what a kill of the server at that instant would have left, except
+ * that a file which is being rewritten keeps its stored content (rewrites.ts).
  */
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Clock } from '../../../std/clock.ts'
@@ -11,11 +12,22 @@ import { pause } from '../../../std/pause.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import { sizeText } from '../../../std/text/bytes.ts'
 import type { ChunkHashes } from './chunk-hashes.ts'
-import { chunkBytes, dataBytesOf, limits, overflowOf, quotedPath, refusalOf, VolumeFull } from './core/image.ts'
+import {
+  chunkBytes,
+  dataBytesOf,
+  limits,
+  overflowOf,
+  quotedPath,
+  refusalOf,
+  tmpAdvice,
+  VolumeFull,
+} from './core/image.ts'
 import type { Entry, Image, Usage } from './core/image.ts'
-import { placeholderOf } from './core/placeholders.ts'
+import { databaseOfJournal, journalsOf } from './core/databases.ts'
+import { isPlaceholder, placeholderOf } from './core/placeholders.ts'
 import { isFile, type Found, type FoundFile } from './directory.ts'
 import type { Chunk, LayerSource } from './layers.ts'
+import type { Inodes } from './open-files.ts'
 import type { Processes } from './server-processes.ts'
 import type { ShippedFiles } from './shipped-files.ts'
 import { changedBetween, type Differences, type Directory, type Known, type Survey } from './survey.ts'
@@ -26,11 +38,13 @@ type CaptureOptions = {
   readonly survey: Survey
   readonly image: Image
   readonly hashes: ChunkHashes
-  /** Null while a node of the cluster may not know placeholders. */
   readonly shipped: ShippedFiles
   /** Null if no process is running. */
   readonly processes: Processes | null
+  /** Of these changed files, those that must keep their stored content. The server is frozen during the call. */
+  readonly heldAmong: (files: readonly FoundFile[]) => Promise<Inodes>
   readonly bytesMax: number
+  readonly keepsTmp: boolean
   /** The size of the newest checkpoint. A volume whose limit was lowered may keep it, or shrink. */
   readonly storedBytes: number
   readonly refuseGrowth?: ((bytes: number) => string | null) | undefined
@@ -78,11 +92,13 @@ export class Capture {
   }
 
   async *#readInstant(firstFailed: () => void): AsyncGenerator<Chunk, Differences> {
-    const { directory, survey, processes, bytesMax, clock } = this.#options
+    const { directory, survey, processes, heldAmong, bytesMax, clock } = this.#options
     let moving: string[] = []
     for (let attempt = 1; ; attempt += 1) {
       await processes?.freeze()
-      const differences = await survey.differences()
+      const changed = await this.#differences()
+      const held = await heldAmong([...changed.values()].filter(isFile))
+      const differences = without(changed, held)
       const unread = (): Found[] =>
         [...differences.values()].filter(
           (found): found is Found => found !== null && this.#read.get(found.path)?.found.stamp !== found.stamp,
@@ -90,10 +106,10 @@ export class Capture {
       const stale = unread()
       const files = stale.filter(isFile)
       const tick = files.length > 0 ? await directory.settle(files, processes?.mappedInodes()) : 0n
-      for (const file of files) await this.#recordIfShipped(file, tick)
+      for (const file of files) await this.#recordIfShipped(file, tick, differences)
       this.#checkedUsage(this.#withReadSizes(differences))
       for (const found of unread()) yield* this.#readEntry(found, tick)
-      const next = await survey.differences()
+      const next = without(await survey.differences(), held)
       const wasMoving = moving
       moving = changedBetween(differences, next)
       const isSteady =
@@ -110,8 +126,30 @@ export class Capture {
     }
   }
 
-  async #recordIfShipped(found: FoundFile, tick: bigint): Promise<void> {
-    if (!(await this.#options.shipped.has(found))) return
+  /** A database whose journal has changed counts as changed too, if the checkpoint has only its placeholder. */
+  async #differences(): Promise<Differences> {
+    const { survey, image } = this.#options
+    const changed = await survey.differences()
+    const databases = [...changed.values()].flatMap((found) => {
+      const database = isFile(found) && found.bytes > 0 ? databaseOfJournal(found.path) : null
+      const entry = database === null || changed.has(database) ? undefined : image.entries.get(database)
+      return database !== null && entry?.kind === 'file' && isPlaceholder(entry.bytes, entry.mtimeMs) ? [database] : []
+    })
+    if (databases.length === 0) return changed
+    survey.distrust(databases)
+    return survey.differences()
+  }
+
+  /** A database is the server's once that has written its journal. */
+  async #recordIfShipped(found: FoundFile, tick: bigint, differences: Differences): Promise<void> {
+    const { shipped, image } = this.#options
+    if (!(await shipped.has(found))) return
+    for (const path of journalsOf(found.path)) {
+      const changed = differences.get(path)
+      const journal = changed === undefined ? image.entries.get(path) : changed
+      if (journal?.kind === 'file' && journal.bytes > 0 && !(changed?.kind === 'file' && (await shipped.has(changed))))
+        return
+    }
     const entry = placeholderOf(found.mode)
     this.#read.set(found.path, { found, entry, ...knownOf(found, entry, tick), dataBytes: 0 })
   }
@@ -126,11 +164,12 @@ export class Capture {
   }
 
   #checkedUsage(changes: Differences<Pick<Known, 'dataBytes'>>): Usage {
-    const { name, survey, bytesMax, storedBytes, refuseGrowth } = this.#options
+    const { name, survey, bytesMax, storedBytes, refuseGrowth, keepsTmp } = this.#options
     const usage = survey.usageWith(changes)
-    if (overflowOf(usage, Math.max(bytesMax, storedBytes)) !== null) throw refusalOf(name, usage, bytesMax)
+    const advice = (): string => (keepsTmp ? tmpAdvice(name, survey.tmpBytesWith(changes), usage) : '')
+    if (overflowOf(usage, Math.max(bytesMax, storedBytes)) !== null) throw refusalOf(name, usage, bytesMax, advice())
     const refusal = usage.bytes > storedBytes ? refuseGrowth?.(usage.bytes) : null
-    if (refusal) throw new VolumeFull(refusal, usage)
+    if (refusal) throw new VolumeFull(refusal + advice(), usage)
     return usage
   }
 
@@ -184,6 +223,11 @@ export class Capture {
     }
     if (bytes === found.bytes) record({ kind: 'file', mode: found.mode, mtimeMs: found.mtimeMs, bytes, chunks })
   }
+}
+
+function without(differences: Differences, inodes: Inodes): Differences {
+  if (inodes.size === 0) return differences
+  return new Map(differences.entries().filter(([, found]) => !isFile(found) || !inodes.has(found.inode)))
 }
 
 /** `tick` comes from `settle`. A file system that compresses reports fewer blocks than the data needs. */

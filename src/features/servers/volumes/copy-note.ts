@@ -1,11 +1,11 @@
 /**
  * A server's volume is a directory on its node, which the cluster stores as checkpoints. After a restart, the node must
  * know whether it can keep that directory. A small file beside it, the note, says that the directory started from a
- * given checkpoint and holds no writes of an unfinished call. Without a valid note, the directory is restored from the
- * latest checkpoint.
+ * given checkpoint and that its last process has left whole files. Without a valid note, as after a crash, the
+ * directory is restored from the latest checkpoint.
  *
- * While a server runs, neither the note nor the files are synced. Both are then trusted only until the machine
- * restarts.
+ * A note is synced, with the files, only if the last checkpoint is slow or fails. Until then, both are trusted only until
+ * the machine restarts.
  */
 import path from 'node:path'
 import type { VolumeSettings } from '../../../model/server/volume.ts'
@@ -49,7 +49,7 @@ export class NoteFile {
   write(note: Note | null, isSynced = false): void {
     const stored: Stored | null = note && { ...note, bootId: this.#bootId, isSynced }
     try {
-      // This runs during calls, so it is a single write in place. Only the first line is read back.
+      // A single write in place needs no free space. Only the first line is read back.
       this.#files.overwriteSync(this.#file, `${JSON.stringify(stored)}\n`, isSynced || this.#mayBeSynced)
       this.#mayBeSynced = isSynced
     } catch {

@@ -14,6 +14,7 @@ import pLimit from 'p-limit'
 import type { Parts } from '../../../blobs/keys.ts'
 import { isLauncherFile } from '../../../process/child/launcher-home.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { isMountPoint } from '../../../model/server/volume.ts'
 import { noFollowReadFlags, openDirectoryNoFollow, type OpenDirectory } from '../../../std/os/no-follow.ts'
 import { ChangeTracker, type Scope } from './change-tracker.ts'
 import type { Exclusion } from './core/exclusions.ts'
@@ -298,7 +299,7 @@ function namesIn(directory: OpenDirectory, shown: string): string[] {
 function inspect(directory: OpenDirectory, name: string, relative: string): Found | null {
   const at = systemName(`${directory.path}/${name}`)
   const stats = guarded(relative, () => fs.lstatSync(at, { bigint: true, throwIfNoEntry: false }))
-  if (!stats) return null
+  if (!stats || isMountPoint(Number(stats.mode))) return null
   const problem = pathProblem(relative)
   if (problem !== null) throw new OperatingError('storage-failed', `the path ${quotedPath(relative)} ${problem}`)
   if (stats.isFile()) return fileOf(relative, stats)

@@ -20,13 +20,22 @@ export type InotifyListener = {
   onClosed(): void
 }
 
-export const masks = { opened: 0x20, entries: 0x3c0, unmounted: 0x2000, overflow: 0x4000, removed: 0x8000 } as const
+export const masks = {
+  closed: 0x8,
+  opened: 0x20,
+  entries: 0x3c0,
+  unmounted: 0x2000,
+  overflow: 0x4000,
+  removed: 0x8000,
+} as const
 const isDirectory = 0x40000000
 /**
  * Modified, attributes changed, closed after writing, opened, and the changes of a directory's entries. Links are not
  * followed.
  */
-const watchMask = 0x2 | 0x4 | 0x8 | masks.opened | masks.entries | 0x2000000
+const watchMask = 0x2 | 0x4 | masks.closed | masks.opened | masks.entries | 0x2000000
+/** Follows links, and adds to the events of a watch that the file already has. */
+const closingMask = masks.closed | 0x20000000
 const nonBlocking = 0o4000
 const replyWaitMs = 10_000
 
@@ -34,18 +43,18 @@ const replyWaitMs = 10_000
 const systemCalls: Partial<Record<string, readonly number[]>> = { x64: [294, 254, 255], arm64: [26, 27, 28] }
 
 /**
- * `add` with paths in hex gets their watch numbers. `read` removes the watches that follow it, and gets the queued
+ * A mask with paths in hex gets their watch numbers. `read` removes the watches that follow it, and gets the queued
  * events in hex.
  */
 const script = `
-  my ($init, $add, $remove, $flags, $mask) = map { 0 + $_ } @ARGV;
+  my ($init, $add, $remove, $flags) = map { 0 + $_ } @ARGV;
   my $fd = syscall($init, $flags);
   open(my $events, '<&=', $fd) or exit 1;
   $| = 1;
   while (my $line = <STDIN>) {
     my ($verb, @words) = split(' ', $line);
-    if ($verb eq 'add') {
-      print join(' ', map { my $path = pack('H*', $_); my $watch = syscall($add, $fd, $path, $mask); $watch < 0 ? -(0 + $!) : $watch } @words);
+    if ($verb ne 'read') {
+      print join(' ', map { my $path = pack('H*', $_); my $watch = syscall($add, $fd, $path, 0 + $verb); $watch < 0 ? -(0 + $!) : $watch } @words);
     } else {
       syscall($remove, $fd, 0 + $_) for @words;
       print unpack('H*', $_) while sysread($events, $_, 65536);
@@ -68,7 +77,7 @@ export class Inotify {
   #isClosed = false
 
   private constructor(calls: readonly number[]) {
-    const args = ['-e', script, ...[...calls, nonBlocking, watchMask].map(String)]
+    const args = ['-e', script, ...[...calls, nonBlocking].map(String)]
     const env = { PATH: process.env['PATH'] }
     this.#process = spawnIsolated('perl', args, { cwd: '/', env, stdio: ['pipe', 'pipe', 'ignore'] })
     const { stdin, stdout } = this.#process.on('error', () => this.#close()).on('exit', () => this.#close())
@@ -96,14 +105,24 @@ export class Inotify {
    * failure.
    */
   watch(listener: InotifyListener, descriptor: number, names: readonly string[]): Promise<number[] | null> {
-    const hexOf = (name: string): string =>
-      Buffer.from(systemName(`/proc/${process.pid}/fd/${descriptor}/${name}`)).toString('hex')
-    const isValid = (watch: number, at: number): boolean => watch > 0 || (watch === noSuchFile && names[at] !== '.')
+    const paths = names.map((name) => `/proc/${process.pid}/fd/${descriptor}/${name}`)
+    return this.#add(listener, watchMask, paths)
+  }
+
+  /** Like `watch`, for the files that these links in /proc lead to. It asks only for their closing. */
+  watchClosing(listener: InotifyListener, links: readonly string[]): Promise<number[] | null> {
+    return this.#add(listener, closingMask, links)
+  }
+
+  #add(listener: InotifyListener, mask: number, paths: readonly string[]): Promise<number[] | null> {
+    const hexOf = (path: string): string => Buffer.from(systemName(path)).toString('hex')
+    const isValid = (watch: number, at: number): boolean =>
+      watch > 0 || (watch === noSuchFile && !paths[at]?.endsWith('/.'))
     this.#placing += 1
-    return this.#ask(['add', ...names.map(hexOf)], (reply) => {
+    return this.#ask([String(mask), ...paths.map(hexOf)], (reply) => {
       this.#placing -= 1
       const watches = reply?.split(' ').map(Number) ?? []
-      const isPlaced = watches.length === names.length && watches.every(isValid) && this.#listeners.has(listener)
+      const isPlaced = watches.length === paths.length && watches.every(isValid) && this.#listeners.has(listener)
       for (const watch of watches.filter((each) => each > 0)) {
         if (isPlaced) this.#watches.set(watch, (this.#watches.get(watch) ?? new Set()).add(listener))
         if (this.#watches.has(watch)) this.#unused.delete(watch)

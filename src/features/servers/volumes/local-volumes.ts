@@ -12,7 +12,7 @@ import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Files } from '../../../std/os/files.ts'
 import type { placementState } from '../placement/state.ts'
 import { awaitHandOver, serveHandOver, type HandOverMethod, type HandOverParts } from './hand-over.ts'
-import { mayBeCommitted, volumeOfGroup } from './state.ts'
+import { mayBeCommitted, placed, volumeOfGroup } from './state.ts'
 import type { VolumeDisk } from './volume-disk.ts'
 import type { Volume, VolumeOptions } from './volume.ts'
 
@@ -121,7 +121,7 @@ export class LocalVolumes {
   }
 
   async #claim(name: ServerName, cancelled: AbortSignal): Promise<number> {
-    const { state, node, clock } = this.#options
+    const { state, node, dataDir, clock } = this.#options
     const from = (state.tables.volumes.get(name)?.node ?? node) as NodeId
     if (from !== node)
       await awaitHandOver(
@@ -131,8 +131,8 @@ export class LocalVolumes {
       )
     if (cancelled.aborted) throw new OperatingError('cancelled', 'the server was stopped')
     const epoch = this.#epochOf(name)
-    const writer =
-      epoch === null ? 'fenced' : await acrossElection(() => state.propose('claim', { name, node, epoch }), { clock })
+    const input = epoch === null ? null : { name, node, epoch, ...placed(state, volumeDirectory(dataDir, name)) }
+    const writer = input === null ? 'fenced' : await acrossElection(() => state.propose('claim', input), { clock })
     if (writer === 'fenced') throw new OperatingError('conflict', 'the server is now placed on another node')
     return writer
   }
@@ -162,16 +162,17 @@ export class LocalVolumes {
 
 export async function loadVolume(
   directory: string,
-  options: Omit<VolumeOptions, 'directory' | 'processesOf' | 'notes'> & Pick<LocalVolumesOptions, 'disk'>,
+  options: Omit<VolumeOptions, 'directory' | 'processesOf' | 'openFilesOf' | 'notes'> &
+    Pick<LocalVolumesOptions, 'disk'>,
 ): Promise<Volume> {
   const { disk } = options
-  const [{ Volume }, { directoryAt, processesOf }, { NoteFile }] = await Promise.all([
+  const [{ Volume }, { directoryAt, ...system }, { NoteFile }] = await Promise.all([
     import('./volume.ts'),
     disk.volumes(),
     import('./copy-note.ts'),
   ])
   const notes = new NoteFile(disk.files, directory)
-  return new Volume({ ...options, directory: directoryAt(directory), processesOf, notes })
+  return new Volume({ ...options, ...system, directory: directoryAt(directory), notes })
 }
 
 /** With an `owner`, that of a user's volume. */

@@ -6,21 +6,29 @@
 import pLimit from 'p-limit'
 import type { SentCall } from '../../../mcp/upstream/stdio/volume-link.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import type { StopStep } from '../../../process/child/process-group.ts'
 import type { Timer } from '../../../std/clock.ts'
+import { pause } from '../../../std/pause.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import { within } from '../../../std/within.ts'
 import { idlePollMs } from './change-tracker.ts'
 import { limits, VolumeFull } from './core/image.ts'
+import type { FoundFile } from './directory.ts'
+import { Ending, unfinishedReason } from './ending.ts'
+import type { Inodes, OpenFiles } from './open-files.ts'
+import { nothingOpen, storeOnceClosed, type OpenAtCheckpoint } from './rewrites.ts'
 import type { VolumeProblem } from './state.ts'
 import { DirectoryLost } from './survey.ts'
+import type { VolumeDisk } from './volume-disk.ts'
 import { Fenced, type CopyOptions, type WorkingCopy } from './working-copy.ts'
 import type { WriteGate } from './write-gate.ts'
 
-export type SessionOptions = CopyOptions & {
-  readonly node: string
-  /** Stops the server's process and starts another. */
-  readonly restart: () => void
-}
+export type SessionOptions = CopyOptions &
+  Omit<VolumeDisk, 'directoryAt'> & {
+    readonly node: string
+    /** Stops the server's process and starts another. */
+    readonly restart: () => void
+  }
 
 export type ClaimedVolume = {
   readonly writer: number
@@ -43,6 +51,11 @@ export const abandonedMs = 10_000
 const toleratedExcessBytes = 256 * 1024 * 1024
 /** A last checkpoint that takes longer may never finish, because the other nodes are stopping too. */
 const syncAfterMs = 500
+/** How long the end of a server's process may take to reach the node through the launchers around it. */
+const exitNoticeMs = 1000
+
+/** A process of the server has ended, so its files may look finished although they are not. */
+class ProcessLost extends Error {}
 
 /** A writing call that the process has received and not answered. */
 type OpenCall = {
@@ -59,11 +72,13 @@ export class Session {
   readonly #gate: WriteGate
   /** Runs checkpoints and merges one at a time. */
   readonly #serially = pLimit(1)
-  readonly #ending = new AbortController()
+  readonly #stopping = new AbortController()
   readonly #ended = Promise.withResolvers<void>()
   readonly #openCalls = new Set<OpenCall>()
+  readonly #ending: Ending
+  #process: { readonly pid: number; readonly files: OpenFiles } | null = null
   /** The checkpoint that has not begun to read yet, which later calls can share. */
-  #nextCheckpoint: Promise<boolean> | null = null
+  #nextCheckpoint: Promise<OpenAtCheckpoint | null> | null = null
   /** Resolves when that checkpoint need no longer wait for queued calls. */
   #waitForQueued: PromiseWithResolvers<void> | null = null
   #isReady = false
@@ -71,7 +86,6 @@ export class Session {
   #timer: Timer | null = null
   /** Whether a writing call has ended since the last periodic check. */
   #wasCalled = false
-  #problem: VolumeProblem | null = null
   /** Why the directory's changes must not be kept. */
   #discardReason: string | null = null
 
@@ -80,15 +94,24 @@ export class Session {
     this.writer = writer
     this.copy = copy
     this.#gate = gate
+    this.#ending = new Ending({ copy, clock: options.clock, openCalls: () => this.#stateOfCalls() })
     copy.setKeepable(false)
     if (failure !== undefined) this.#failed(failure)
+  }
+
+  started(pid: number): void {
+    if (!this.isRunning) return
+    this.#process = { pid, files: this.#options.openFilesOf(pid) }
+    this.copy.follow(this.#options.processesOf(pid))
   }
 
   /** A process that fails before this may have left its files half converted, so they are not stored. */
   ready(): void {
     if (!this.isRunning) return
     this.#isReady = true
-    this.#keepIfConsistent()
+    const files = this.#process?.files
+    files?.noteOwnProcesses()
+    void files?.rewritten().then((open) => files.countAsLogs(open))
     this.#scheduleCheck(checkpointIntervalMs)
   }
 
@@ -102,28 +125,25 @@ export class Session {
   }
 
   get isRunning(): boolean {
-    return !this.#ending.signal.aborted
+    return !this.#stopping.signal.aborted
   }
 
-  /** Whether the last checkpoint failed for a reason that lies in the directory, such as its size. */
-  get isFailing(): boolean {
-    return this.#problem !== null
+  #stateOfCalls(): 'none' | 'cancelled' | 'running' {
+    if (this.#openCalls.size === 0) return 'none'
+    return this.#openCalls.values().every(({ release }) => release !== null) ? 'cancelled' : 'running'
   }
 
   callSent(): SentCall | null {
     if (this.#isFinished) return null
     const calls = this.#openCalls
     const call: OpenCall = { release: null }
-    if (calls.size === 0) this.copy.setKeepable(false)
     calls.add(call)
     const answered = (): void => {
-      if (!calls.delete(call)) return
-      call.release?.()
-      this.#keepIfConsistent()
+      if (calls.delete(call)) call.release?.()
     }
     const abandoned = (expired: () => void): void => {
       if (!calls.has(call) || call.release !== null) return
-      const leave = this.#gate.enterAsSlow()
+      const leave = this.#gate.enter(this.#options.clock.monotonic())
       const timer = this.#options.clock.after(abandonedMs, () => {
         answered()
         expired()
@@ -134,10 +154,6 @@ export class Session {
       }
     }
     return { abandoned, answered }
-  }
-
-  #keepIfConsistent(): void {
-    if (this.#isReady && this.#openCalls.size === 0 && this.#discardReason === null) this.copy.setKeepable(true)
   }
 
   /**
@@ -152,13 +168,19 @@ export class Session {
     // A call that changed nothing need not wait for other calls or for a merge.
     const isBusy = this.#gate.hasWriters || this.#serially.activeCount > 0
     if (isBusy && this.isRunning && (await this.copy.isClean())) return
-    const isStored = await (sharedCheckpoint ?? this.#checkpoint())
-    if (!isStored) await this.detached.promise
+    const open = await (sharedCheckpoint ?? this.#checkpoint())
+    if (open === null || !(await this.#storeOnceClosed(open))) await this.detached.promise
+  }
+
+  async #storeOnceClosed(open: OpenAtCheckpoint): Promise<boolean> {
+    if (this.#process === null) return true
+    const wait = { files: this.#process.files, clock: this.#options.clock, ending: this.#stopping.signal }
+    return storeOnceClosed(open, () => this.#checkpoint(), wait)
   }
 
   #beginWaitFor(queued: Promise<void>): PromiseWithResolvers<void> {
     const wait = Promise.withResolvers<void>()
-    const limit = { clock: this.#options.clock, ms: sharingMs, cancelled: this.#ending.signal }
+    const limit = { clock: this.#options.clock, ms: sharingMs, cancelled: this.#stopping.signal }
     void within(queued, limit).then(() => wait.resolve())
     return wait
   }
@@ -171,10 +193,16 @@ export class Session {
   /** The process is ending. */
   end(): void {
     if (!this.isRunning) return
-    this.#ending.abort()
+    this.#stopping.abort()
     this.#ended.resolve()
     this.#timer?.cancel()
     this.copy.follow(null)
+  }
+
+  /** Takes one step of the process's stop, after `end`. */
+  async takeStep(step: StopStep): Promise<void> {
+    if (this.#process === null || !this.#isReady) return step.take()
+    await this.#ending.step(step, this.#options.processesOf(this.#process.pid), this.#process.files)
   }
 
   /** Ends the session, and has the server's process replaced. */
@@ -185,21 +213,20 @@ export class Session {
   }
 
   /** Takes the last checkpoint, once the process is gone. Never rejects. */
-  finish(): Promise<Unstored | null> {
+  async finish(hasCrashed: boolean): Promise<Unstored | null> {
     this.end()
     this.#isFinished = true
-    for (const call of this.#openCalls) call.release?.()
-    const endedDuringCall = this.#openCalls.size > 0
-    this.#openCalls.clear()
+    this.#process?.files.release()
     const early = this.#isReady ? null : 'its process ended before it was ready'
-    const discardReason = this.#discardReason ?? (endedDuringCall ? 'its process ended before a checkpoint' : early)
+    const discardReason =
+      this.#discardReason ??
+      early ??
+      (await this.#ending.reasonToDiscard(hasCrashed).catch((error: unknown) => reasonOf(error, this.#options)))
+    for (const call of this.#openCalls) call.release?.()
+    this.#openCalls.clear()
     return discardReason === null ? this.#storeLast() : this.#serially(() => this.#discard(discardReason))
   }
 
-  /**
-   * A process that ended in the middle of a call may have left a torn file. A stop does not wait out a cancelled call,
-   * because the call may outlast that wait, which would also use up the time to exit before the lease ends.
-   */
   async #discard(reason: string): Promise<Unstored | null> {
     const isClean = await this.copy
       .settle()
@@ -211,41 +238,43 @@ export class Session {
   async #storeLast(): Promise<Unstored | null> {
     const { copy } = this
     const { clock, log } = this.#options
+    const { unfinished } = this.#ending
+    // A later process must not find a half-written file, so such a directory is restored from the checkpoint.
+    const isWhole = unfinished.size === 0
     let syncing: Promise<void> | undefined
     const sync = (): Promise<void> =>
       (syncing ??= copy.sync().catch((error: unknown) => log.warn('volume-sync-failed', { error })))
-    const timer = clock.after(syncAfterMs, () => void sync())
+    const timer = isWhole ? clock.after(syncAfterMs, () => void sync()) : null
+    copy.setKeepable(isWhole)
     try {
       await this.#serially(async () => {
         await copy.settle()
         copy.distrustStamps()
-        await copy.checkpoint(this.writer)
+        await copy.checkpoint(this.writer, { heldAmong: () => Promise.resolve(unfinished) })
       })
-      return null
+      return isWhole ? null : { reason: unfinishedReason, isKept: false }
     } catch (failure) {
       const error = await this.#causeOf(failure)
-      const isKept = !this.#isUnusable(error) && !isOutOfSpace(error)
+      const isKept = isWhole && !this.#isUnusable(error) && !isOutOfSpace(error)
       if (isKept) await sync()
       return { reason: reasonOf(error, this.#options), isKept }
     } finally {
-      timer.cancel()
+      timer?.cancel()
       await syncing
     }
   }
 
-  /** Resolves to false if the process ended first. */
-  #checkpoint(): Promise<boolean> {
+  /** Resolves to null if the process ended first. */
+  #checkpoint(): Promise<OpenAtCheckpoint | null> {
     return (this.#nextCheckpoint ??= this.#serially(async () => {
       try {
         const mayRead = await this.#awaitIdle().finally(() => {
           this.#nextCheckpoint = null
           this.#waitForQueued = null
         })
-        if (!mayRead) return false
-        const hasChanged = await this.copy.checkpoint(this.writer, () => this.#gate.open())
-        if (hasChanged) void this.#serially(() => this.#merge())
-        this.#report(null)
-        return true
+        const open = mayRead ? await this.#commitChanges() : null
+        if (open !== null) this.#report(null)
+        return open
       } catch (failure) {
         const error = await this.#causeOf(failure)
         this.#failed(error, { mayBeTorn: isOutOfSpace(error) })
@@ -254,6 +283,32 @@ export class Session {
         this.#gate.open()
       }
     }))
+  }
+
+  async #commitChanges(): Promise<OpenAtCheckpoint | null> {
+    const { copy } = this
+    const files = this.#process?.files
+    let open = nothingOpen
+    const heldAmong = async (changed: readonly FoundFile[]): Promise<Inodes> => {
+      const { stored, created } = copy.byOrigin(changed, (await files?.rewritten()) ?? new Set())
+      if (!this.isRunning || files?.hasLostProcess()) throw new ProcessLost()
+      this.#ending.unfinished = stored
+      open = { held: stored, created: open.created.union(created) }
+      await files?.countAsLogs(created)
+      return stored
+    }
+    try {
+      if (await copy.checkpoint(this.writer, { heldAmong, captured: () => this.#gate.open() }))
+        void this.#serially(() => this.#merge())
+      return open
+    } catch (error) {
+      if (!(error instanceof ProcessLost)) throw error
+      await pause(exitNoticeMs, { clock: this.#options.clock, signal: this.#stopping.signal })
+      if (!this.isRunning) return null
+      // It was only a helper.
+      files?.noteOwnProcesses()
+      return this.#commitChanges()
+    }
   }
 
   /**
@@ -267,7 +322,7 @@ export class Session {
     if (this.#waitForQueued !== null) await this.#waitForQueued.promise
     for (let ms = slowCallMs; this.isRunning; ms *= 2) {
       gate.close()
-      if (gate.hasWriters) await within(gate.passed(), { clock, ms, cancelled: this.#ending.signal })
+      if (gate.hasWriters) await within(gate.passed(), { clock, ms, cancelled: this.#stopping.signal })
       if (!gate.hasWriters) break
       gate.open()
       await Promise.race([gate.passed(), this.#ended.promise])
@@ -340,10 +395,7 @@ export class Session {
 
   #failed(error: unknown, { mayBeTorn = false } = {}): void {
     const reason = reasonOf(error, this.#options)
-    if (mayBeTorn || this.#isUnusable(error)) {
-      this.#discardReason = reason
-      this.copy.setKeepable(false)
-    }
+    if (mayBeTorn || this.#isUnusable(error)) this.#discardReason = reason
     if (this.#discardReason !== null || error instanceof Fenced) this.restart()
     // Without a quorum nothing can be reported, and that has an alert of its own.
     if (isLocal(error)) this.#report({ isFull: error instanceof VolumeFull, message: reason })
@@ -352,7 +404,6 @@ export class Session {
 
   #report(problem: VolumeProblem | null): void {
     const { state, name, log } = this.#options
-    this.#problem = problem
     if (sameValue(state.tables.volumes.get(name)?.problem ?? null, problem)) return
     if (problem !== null) log.warn('volume-checkpoint-failed', { reason: problem.message })
     // The next checkpoint reports again.

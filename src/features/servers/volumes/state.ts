@@ -3,8 +3,10 @@
  * claims the volume before it starts. From then on, every earlier process is fenced: it can no longer commit.
  */
 import { groupOf, tagOf, type BlobKey } from '../../../blobs/keys.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { defineModule, table, type ReadonlyTables, type Tables } from '../../../state/machine/module.ts'
 import type { Layer, Usage } from './core/image.ts'
+import { fixedVolumePath } from '../../../model/server/volume.ts'
 import type { VolumeAccess } from '../../../model/server/volume-access.ts'
 
 export type VolumeRecord = Usage & {
@@ -23,6 +25,8 @@ export type VolumeRecord = Usage & {
   readonly changedAt: number | null
   /** Why the writer cannot take checkpoints. */
   readonly problem: VolumeProblem | null
+  /** From level 14: where a sandbox shows the volume. It never changes. */
+  readonly path?: string
   /** Only in a user's volume: the id of its principal, and the log time of its creation. */
   readonly user?: { readonly principal: string; readonly since: number }
   /**
@@ -36,7 +40,9 @@ export type VolumeProblem = { readonly isFull: boolean; readonly message: string
 
 type Named = { readonly name: string }
 /** `principal` is set for a user's volume. Only the commands in per-user/state.ts read it. */
-export type Creation = Named & { readonly principal?: string | undefined }
+export type Creation = Named & Placed & { readonly principal?: string | undefined }
+/** Sent from level 14: the path that a volume gets if it has data and no path yet. Null leaves such a volume as it is. */
+type Placed = { readonly pathOfData?: string | null }
 export type ClaimInput = Creation & { readonly node: string; readonly epoch: number }
 type Written = Named & { readonly writer: number }
 export type Commit = Written & {
@@ -61,15 +67,17 @@ export const volumesState = defineModule({
   tables: specs,
   commands: {
     /** Returns the id of the volume. */
-    create({ tables, index }, { name }: Creation): number {
-      if (!tables.volumes.has(name)) tables.volumes.set(name, emptyVolume(index))
-      return tables.volumes.get(name)?.id ?? index
+    create({ tables, index }, input: Creation): number {
+      const record = withPath(tables.volumes.get(input.name) ?? emptyVolume(index), input)
+      if (record !== tables.volumes.get(input.name)) tables.volumes.set(input.name, record)
+      return record.id
     },
     /** Returns the writer's token. */
-    claim({ tables, index }, { name, node, epoch }: ClaimInput): number | 'fenced' {
+    claim({ tables, index }, input: ClaimInput): number | 'fenced' {
+      const { name, node, epoch } = input
       const record = tables.volumes.get(name) ?? emptyVolume(index)
       if (epoch < record.epoch) return 'fenced'
-      tables.volumes.set(name, { ...record, node, epoch, writer: index, problem: null })
+      tables.volumes.set(name, { ...withPath(record, input), node, epoch, writer: index, problem: null })
       return index
     },
     /** May be repeated after an unknown outcome. */
@@ -108,6 +116,18 @@ export const volumesState = defineModule({
 export function emptyVolume(id: number): VolumeRecord {
   const unclaimed = { node: null, epoch: 0, writer: 0, problem: null }
   return { id, ...unclaimed, sequence: 0, layers: [], bytes: 0, entries: 0, changedAt: null }
+}
+
+/** The server may have recorded the node's path in data from before level 14, so such a volume keeps that path. */
+export function withPath(record: VolumeRecord, { pathOfData }: Placed): VolumeRecord {
+  if (record.path !== undefined || pathOfData === undefined) return record
+  const path = record.sequence === 0 ? fixedVolumePath : pathOfData
+  return path === null ? record : { ...record, path }
+}
+
+/** The part of a claim or a creation that gives a volume its path. A claim names the volume's `directory` on its node. */
+export function placed({ featureLevel }: { readonly featureLevel: number }, directory: string | null = null): Placed {
+  return featureLevel >= levelOf.volumePaths ? { pathOfData: directory } : {}
 }
 
 function setLayers(tables: Tables<typeof specs>, name: string, record: VolumeRecord, layers: readonly Layer[]): void {

@@ -182,6 +182,8 @@ class Search {
       const device = top === undefined ? undefined : await deviceOf(root + top)
       // The first processes are outside the sandbox. Other devices below the directory are the node's own files.
       if (top === undefined || device === undefined || device === (await deviceOf(top)) || searched.has(cwd)) continue
+      // A volume may keep /tmp.
+      if (device === (await deviceOf(this.#dataDir))) continue
       searched.add(cwd)
       const label = isPrivate ? `${cwd}/*` : undefined
       await this.#walk(root + cwd, { since: 0, depth: 8, label, inside: { root, device }, skips: () => false })

@@ -6,6 +6,7 @@
  */
 import pLimit from 'p-limit'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { tmpFolder } from '../../../model/server/volume.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { ChangeTracker, Scope } from './change-tracker.ts'
@@ -88,9 +89,9 @@ export class Survey {
     this.#tracker?.wake()
   }
 
-  /** Makes every path count as changed. */
-  distrust(): void {
-    this.accept([...this.#known].map(([path, known]) => [path, { ...known, stamp: '' }]))
+  /** Makes these paths count as changed. */
+  distrust(paths: Iterable<string> = this.#known.keys()): void {
+    this.accept(Array.from(paths, (path) => [path, { dataBytes: this.#known.get(path)?.dataBytes ?? 0, stamp: '' }]))
   }
 
   /** What the checkpoint would use with these changes. */
@@ -102,6 +103,12 @@ export class Survey {
       usage.entries += Number(now !== null) - Number(before !== undefined)
     }
     return usage
+  }
+
+  /** The part of `usageWith` that is in /tmp. */
+  tmpBytesWith(changes: Differences<Pick<Known, 'dataBytes'>>): number {
+    const inTmp = [...new Map([...this.#known, ...changes])].filter(([path]) => isInTmp(path))
+    return inTmp.reduce((bytes, [, known]) => bytes + (known?.dataBytes ?? 0), 0)
   }
 
   /** Includes every change that was made before this call. */
@@ -162,6 +169,9 @@ export class Survey {
     if (tracker !== null && scope === null && narrow !== null) await this.#audit(tracker, narrow, differences)
     else if (tracker !== null) this.#scannedAt = scope === null ? clock.monotonic() : scannedAt
     for (const path of differences.keys()) this.#pending.add(path)
+    // The node makes that folder for each process, so it is a change only once the server has put something there.
+    if (differences.has(tmpFolder) && !this.#known.has(tmpFolder) && !differences.keys().some(isInTmp))
+      differences.delete(tmpFolder)
     return differences
   }
 
@@ -173,7 +183,7 @@ export class Survey {
     throw refusalOf(this.#options.name, { bytes: this.#bytes, entries }, Infinity)
   }
 
-  #compare(found: readonly Found[], scope: Scope | null): Differences {
+  #compare(found: readonly Found[], scope: Scope | null): Map<string, Found | null> {
     const differences = new Map<string, Found | null>()
     const present = new Set<string>()
     for (const entry of found) {
@@ -209,6 +219,8 @@ export class Survey {
     }
   }
 }
+
+const isInTmp = (path: string): boolean => path.startsWith(`${tmpFolder}/`)
 
 const isIn = ({ paths, trees }: Scope, path: string): boolean =>
   paths.has(path) || trees.has(path) || isBelowAny(path, trees)

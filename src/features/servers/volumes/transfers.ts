@@ -8,7 +8,7 @@ import { fromArchive, toArchive } from './archive.ts'
 import { usageOf } from './core/image.ts'
 import { withoutPlaceholders } from './core/placeholders.ts'
 import { ChunkReader, loadImage, replicateLayer, writeLayer } from './layers.ts'
-import { layerPrefix, nonceLimit, type Creation, type VolumeRecord } from './state.ts'
+import { layerPrefix, nonceLimit, placed, type Creation, type VolumeRecord } from './state.ts'
 import type { CopyOptions } from './working-copy.ts'
 
 type TransferParts = Pick<CopyOptions, 'state' | 'blobs' | 'random'>
@@ -40,7 +40,7 @@ export async function importVolume(
   { archive, bytesMax, checkSize, ...volume }: Import,
 ): Promise<void> {
   const { name } = volume
-  const id = await state.propose('create', volume)
+  const id = await state.propose('create', { ...volume, ...placed(state) })
   // An import can be committed at any sequence, so its layer relies on the time for which the store keeps a new blob.
   const prefix = layerPrefix(name, { id, sequence: 0 }, random.below(nonceLimit))
   const { layer, index } = await writeLayer(blobs, prefix, fromArchive(archive, bytesMax))

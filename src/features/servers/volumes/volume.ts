@@ -8,10 +8,11 @@
  *   ended, from the directory that the call wrote to.
  * - A checkpoint is one instant at which no writing call was in the process. A cancelled call counts for `abandonedMs`,
  *   and one that waits for its user's answer does not count.
+ * - A file that is being rewritten keeps its stored content (rewrites.ts, ending.ts).
  * - Nothing is committed for a process that never became ready.
- * - A directory that is newer than the checkpoint is replaced only if it holds an unfinished call or start, is far over
- *   its  limit, may have suffered a power cut or a disk without space, or if another node or an import has taken the volume
- *   since.
+ * - A directory that is newer than the checkpoint is replaced only after a crash, if it holds an unfinished call, start
+ *   or rewrite, is far over its limit or has met a disk without space, or if another node or an import has taken the
+ *   volume since.
  */
 import type { FreeSlot, Outcome } from '../../../mcp/calls/call.ts'
 import type { AttachedVolume } from '../../../mcp/upstream/stdio/volume-link.ts'
@@ -19,8 +20,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { VolumeSettings } from '../../../model/server/volume.ts'
 import { within } from '../../../std/within.ts'
 import { exclusionOf } from './core/exclusions.ts'
-import { serverOf } from './core/image.ts'
-import type { Processes } from './server-processes.ts'
+import { serverOf, VolumeFull } from './core/image.ts'
 import {
   abandonedMs,
   isLocal,
@@ -35,7 +35,6 @@ import { Fenced, isCurrent, WorkingCopy } from './working-copy.ts'
 import { WriteGate } from './write-gate.ts'
 
 export type VolumeOptions = SessionOptions & {
-  readonly processesOf: (pid: number) => Processes
   /** Whether a process on this node uses the directory, or is about to. */
   readonly isNeeded: () => boolean
   /**
@@ -60,7 +59,9 @@ export type GatedCall = {
 
 /** How many calls may wait for a checkpoint without a slot. */
 const storingMax = 1024
-const quickToolsMax = 1024
+const toolsMax = 1024
+const fullVolumeRule =
+  'until it fits, a call that may write still runs, but does not succeed; a tool that only reads can be marked with tools.TOOL.readOnly'
 
 export class Volume {
   readonly #options: VolumeOptions
@@ -71,6 +72,8 @@ export class Volume {
   readonly #storing = new Set<Promise<unknown>>()
   /** The tools whose latest call was not slow. */
   readonly #quickTools = new Set<string>()
+  /** The tools of which a call to the present process has ended without a stored state, and so may be repeated. */
+  readonly #failedTools = new Set<string>()
   /** Resolves when the directory is free, so that two processes never share it. */
   #released: Promise<void> = Promise.resolve()
   #session: Session | null = null
@@ -92,16 +95,17 @@ export class Volume {
     try {
       const session = new Session(this.#options, await this.#claim(settings, cancelled, seed), this.#gate)
       this.#session = session
+      this.#failedTools.clear()
       void session.detached.promise.then(released.resolve)
       return {
-        processStarted: (pid) => {
-          if (session.isRunning) session.copy.follow(this.#options.processesOf(pid))
-        },
+        path: this.#record?.path,
+        processStarted: (pid) => session.started(pid),
         processReady: () => session.ready(),
         callSent: (tool) => (this.#isWriting(tool) ? session.callSent() : null),
         questionAsked: () => this.#questionAsked(),
         processEnded: () => session.end(),
-        detach: () => this.#detach(session),
+        takeStep: (step) => session.takeStep(step),
+        detach: (hasCrashed = false) => this.#detach(session, hasCrashed),
       }
     } catch (error) {
       released.resolve()
@@ -145,6 +149,13 @@ export class Volume {
    * (write-gate.ts) if a checkpoint is being read. If the changes cannot be stored, the outcome is `unknown`.
    */
   async call(call: GatedCall): Promise<Outcome> {
+    const outcome = await this.#runAndStore(call)
+    const mayHaveRun = ['unknown', 'cancelled', 'left'].includes(outcome.kind)
+    if (mayHaveRun && call.tool !== null && this.#failedTools.size < toolsMax) this.#failedTools.add(call.tool)
+    return outcome
+  }
+
+  async #runAndStore(call: GatedCall): Promise<Outcome> {
     const { name, clock } = this.#options
     const { run, tool, timeoutMs, cancelled, freeSlot } = call
     const deadline = clock.monotonic() + timeoutMs
@@ -157,7 +168,7 @@ export class Volume {
     const session = this.#session
     const lastLoss = this.#lastLoss
     // Only if a checkpoint may be held up is it worth knowing whether this call changed anything.
-    const mayBeHeldUp = session?.isRunning === true && (session.isFailing || this.#gate.hasWriters)
+    const mayBeHeldUp = session?.isRunning === true && this.#gate.hasWriters
     const since = clock.monotonic()
     const leave = tool === null ? null : this.#gate.enter(since)
     let outcome: Outcome
@@ -209,7 +220,7 @@ export class Volume {
   }
 
   #noteDuration(tool: string, tookMs: number): void {
-    if (this.#quickTools.size === quickToolsMax) this.#quickTools.clear()
+    if (this.#quickTools.size === toolsMax) this.#quickTools.clear()
     if (tookMs < slowCallMs) this.#quickTools.add(tool)
     else this.#quickTools.delete(tool)
   }
@@ -221,17 +232,22 @@ export class Volume {
 
   /**
    * Returns why the directory is not stored, or null. A call that changed nothing may have seen the changes of others,
-   * so it waits for their checkpoint too, but not behind a slow call, and not in a volume that cannot store them.
+   * so it waits for their checkpoint too. It does not wait behind a slow call, unless it may be the repeat of a call
+   * whose changes are not stored yet.
    */
   async #store(
-    { timeoutMs, cancelled }: GatedCall,
+    { tool, timeoutMs, cancelled }: GatedCall,
     isUnchanged: boolean,
     queued: Promise<void> | null,
   ): Promise<string | null> {
     const { clock } = this.#options
     const session = this.#session
-    const isExcused = (): boolean => isUnchanged && this.#gate.busySince <= clock.monotonic() - slowCallMs
-    if (session === null || isExcused() || (isUnchanged && session.isFailing)) return null
+    if (session === null) return null
+    const mayBeRepeat = (): boolean =>
+      session.hasAbandonedCall || this.#failedTools.has(tool ?? '') || this.#failedTools.size === toolsMax
+    const isExcused = (): boolean =>
+      isUnchanged && this.#gate.busySince <= clock.monotonic() - slowCallMs && !mayBeRepeat()
+    if (isExcused()) return null
     const waitMs = timeoutMs + (session.hasAbandonedCall ? abandonedMs : 0)
     const deadline = clock.monotonic() + waitMs
     const flushed = session.flush(queued)
@@ -242,15 +258,15 @@ export class Volume {
         if (!isUnchanged) break
       }
     } catch (error) {
-      return isUnchanged && isLocal(error) && session.isRunning ? null : reasonOf(error, this.#options)
+      return reasonOf(error, this.#options) + (error instanceof VolumeFull ? `; ${fullVolumeRule}` : '')
     } finally {
       flushed.catch(() => undefined)
     }
     return `${this.#gate.hasWriters ? 'another call was still writing' : 'the checkpoint was not finished'} after ${waitMs} ms`
   }
 
-  async #detach(session: Session): Promise<void> {
-    const unstored = await session.finish()
+  async #detach(session: Session, hasCrashed: boolean): Promise<void> {
+    const unstored = await session.finish(hasCrashed)
     if (unstored !== null) {
       const { reason, isKept } = unstored
       this.#options.log.warn(isKept ? 'volume-changes-kept' : 'volume-changes-discarded', { reason })
@@ -293,7 +309,8 @@ export class Volume {
       copy.configure(settings)
       return { writer, copy }
     }
-    const isKept = isCurrent(notes.read(), record) && directory.exists()
+    const note = notes.read()
+    const isKept = isCurrent(note, record) && directory.exists()
     copy = await (isKept ? WorkingCopy.adopt(this.#options, record) : WorkingCopy.restore(this.#options, record))
     log.info(isKept ? 'volume-kept' : 'volume-restored', {
       bytes: record.bytes,
@@ -308,6 +325,12 @@ export class Volume {
       if (isKept || isSeeded) await copy.checkpoint(writer)
       return { writer, copy }
     } catch (failure) {
+      // No tool can delete the files of a /tmp that has left the volume, and none of these changes was acknowledged.
+      if (failure instanceof VolumeFull && isKept && settings.tmp === false && note.settings.tmp !== false) {
+        notes.write(null)
+        log.warn('volume-changes-discarded', { reason: failure.message })
+        return this.#prepare(record, settings, seed)
+      }
       // The server starts anyway, because its tools may be needed to free space.
       if (isLocal(failure)) return { writer, copy, failure }
       throw failure

@@ -16,8 +16,9 @@ import { ChunkHashes } from './chunk-hashes.ts'
 import type { Note, Notes } from './copy-note.ts'
 import { exclusionOf } from './core/exclusions.ts'
 import { chunkBytes, dataBytesOf, type Image, type Usage } from './core/image.ts'
-import { isFile } from './directory.ts'
+import { isFile, type FoundFile } from './directory.ts'
 import { ChunkReader, loadImage, replicateLayer, writeLayer, type LayerSource, type WrittenLayer } from './layers.ts'
+import type { Inodes } from './open-files.ts'
 import type { Processes } from './server-processes.ts'
 import { ShippedFiles } from './shipped-files.ts'
 import { layerPrefix, nonceLimit, type VolumeRecord, type volumesState } from './state.ts'
@@ -49,11 +50,31 @@ type Proposal = WrittenLayer & {
   readonly known: Differences<Known>
 }
 
+type Reading = {
+  /** Called once writing may go on. */
+  readonly captured?: () => void
+  /** Of these changed files, those that must keep their stored content. */
+  readonly heldAmong?: (files: readonly FoundFile[]) => Promise<Inodes>
+}
+
+/** Some changed files, by whether the newest checkpoint has a file at their path. */
+export type ByOrigin = Readonly<Record<'stored' | 'created', Inodes>>
+
+type Changes = ByOrigin & {
+  readonly isClean: boolean
+  /** A stored file that is not open was deleted, or is shorter now. */
+  readonly hasShrunk: boolean
+  /** Such a file is still there, and is empty now. */
+  readonly hasEmptied: boolean
+}
+
 /** Whether the record's content is the one that the note's directory descends from. */
 export function isCurrent(note: Note | null, { id, sequence, layers }: VolumeRecord): note is Note {
   if (note?.id !== id) return false
   return note.sequence === sequence || (note.sequence + 1 === sequence && note.proposed === layers.at(-1)?.key)
 }
+
+const nothingHeld = (): Promise<Inodes> => Promise.resolve(new Set())
 
 export class WorkingCopy {
   readonly #options: CopyOptions
@@ -190,15 +211,34 @@ export class WorkingCopy {
     return async () => isTrusted && areSame(before, await survey.differences()) && survey.revision === revision
   }
 
+  /** Sorts those of the changed files that are `open`. */
+  byOrigin(files: readonly FoundFile[], open: Inodes): ByOrigin {
+    const { stored = [], created = [] } = Object.groupBy(
+      files.filter(({ inode }) => open.has(inode)),
+      ({ path }) => (this.#image.entries.get(path)?.kind === 'file' ? 'stored' : 'created'),
+    )
+    const inodesOf = (group: FoundFile[]): Inodes => new Set(group.map(({ inode }) => inode))
+    return { stored: inodesOf(stored), created: inodesOf(created) }
+  }
+
+  async describeChanges(open: Inodes): Promise<Changes> {
+    const differences = await this.#survey.differences()
+    const shrunk = [...differences].flatMap(([path, found]) => {
+      const stored = this.#image.entries.get(path)
+      if (stored?.kind !== 'file') return []
+      return !isFile(found) ? ['deleted'] : found.bytes < stored.bytes && !open.has(found.inode) ? [found.bytes] : []
+    })
+    const files = this.byOrigin([...differences.values()].filter(isFile), open)
+    return { ...files, isClean: differences.size === 0, hasShrunk: shrunk.length > 0, hasEmptied: shrunk.includes(0) }
+  }
+
   /** Makes the next checkpoint read every file. On some file systems, a write through a memory map changes no stamp. */
   distrustStamps(): void {
     this.#survey.distrust()
   }
 
-  /**
-   * Commits the directory's changes, and returns whether there were any. `captured` is called once writing may go on.
-   */
-  async checkpoint(writer: number, captured?: () => void): Promise<boolean> {
+  /** Commits the directory's changes, and returns whether there were any. */
+  async checkpoint(writer: number, { captured, heldAmong = nothingHeld }: Reading = {}): Promise<boolean> {
     const { name, directory, blobs, clock } = this.#options
     if ((await this.#survey.differences()).size === 0) return false
     const capture = new Capture({
@@ -209,7 +249,9 @@ export class WorkingCopy {
       hashes: this.#hashes,
       shipped: this.#shipped,
       processes: this.#processes,
+      heldAmong,
       bytesMax: this.#settings.bytesMax,
+      keepsTmp: this.#settings.tmp !== false,
       storedBytes: Math.max(this.#storedBytes, this.#survey.usageWith(new Map()).bytes),
       refuseGrowth: this.#options.refuseGrowth,
       clock,

@@ -46,11 +46,6 @@ export class WriteGate {
     return () => void this.#questions.delete(askers)
   }
 
-  /** Adds a writer that counts as slow from the start, so that calls that change nothing need not wait for it. */
-  enterAsSlow(): () => void {
-    return this.enter(-Infinity)
-  }
-
   /** Resolves when the present writers have left, or wait for answers. */
   async passed(): Promise<void> {
     const present = new Set(this.#writers)

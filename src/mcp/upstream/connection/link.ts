@@ -1,3 +1,4 @@
+import type { StepTaker } from '../../../process/child/process-group.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 import type { RefusalSource } from '../../../model/server/refusal.ts'
 import type { Call } from '../../calls/call.ts'
@@ -82,6 +83,10 @@ export type LinkEvents = {
   spawned?(pid: number): void
   /** The link is about to start a process in a sandbox. */
   confined?(sandbox: RefusalSource): void
+  /** Takes each step of the stop of the link's process. */
+  readonly takeStep?: StepTaker | undefined
+  /** The link's process is gone. Called before `close` resolves. */
+  exited?(hasCrashed: boolean): void
   /** Called once, when the link can no longer carry new requests. */
   ended(end: LinkEnd): void
 }
@@ -94,6 +99,8 @@ export type LinkFailure =
       readonly status?: number
       /** The HTTP response arrived whole, and none of its messages answered the request. */
       readonly isComplete?: true
+      /** The response of a command with `listen` has broken off, so the server may still be working on the request. */
+      readonly isBroken?: true
     }
   | { readonly kind: 'session-lost'; readonly status?: number }
 

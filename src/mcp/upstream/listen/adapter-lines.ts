@@ -33,6 +33,7 @@ export type RequestFailure = {
   readonly id: number
   readonly kind: 'not-sent' | 'rejected' | 'unknown'
   readonly clause: string
+  readonly isBroken?: true
 }
 
 const failurePrefix = '{"quorate/failed":'
@@ -50,9 +51,10 @@ export function withAdapterFailures(events: LinkEvents, server: string, mask: Ma
       const isFailure = typeof message === 'string' && message.startsWith(failurePrefix)
       const [failure] = isFailure ? Object.values(parseObject(message) ?? {}) : []
       if (!isObject(failure)) return events.message(message, requestId)
-      const { id, kind, clause } = failure
-      if (typeof id === 'number' && typeof clause === 'string')
-        events.failed(id, failureOf(server, kind, mask(clause).slice(0, clauseLengthMax)))
+      const { id, kind, clause, isBroken } = failure
+      if (typeof id !== 'number' || typeof clause !== 'string') return
+      const reason = failureOf(server, kind, mask(clause).slice(0, clauseLengthMax))
+      events.failed(id, { ...reason, ...(isBroken === true && { isBroken }) })
     },
   }
 }

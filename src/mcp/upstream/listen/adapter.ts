@@ -3,7 +3,8 @@
  *
  * It starts the command, waits for its port, and relays messages between its own stdio and that port. So to the node
  * the server is a stdio command like any other. The adapter ends when the command does, and it stops the command when
- * its input ends or the server forgets its session.
+ * the server forgets its session. When its input ends it only closes the session, because the node chooses the instant
+ * of SIGTERM, and sends that to every process in the sandbox.
  */
 import { spawn } from 'node:child_process'
 import { constants } from 'node:os'
@@ -32,6 +33,7 @@ const settings = JSON.parse(settingsText) as AdapterSettings
 const socketsOfNode = new Set(openPorts().map(({ inode }) => inode))
 let relay: Relay | null = null
 let isStopping = false
+let commandStatus: number | null = null
 
 // The command's stdout goes to the log, like its stderr. Its stdin stays open, because some servers end with it.
 const command = spawn(file, args, { env: commandEnvironment(), stdio: ['pipe', 2, 2] })
@@ -40,13 +42,14 @@ command.on('error', (error: NodeJS.ErrnoException) => {
   process.exit(127)
 })
 command.on('exit', (code, signal) => {
+  commandStatus = signal === null ? (code ?? 1) : 128 + constants.signals[signal]
   if (isStopping) return
   if (relay === null && code === 0) note(`the command ended before it listened on port ${settings.port}`)
-  process.exit(signal === null ? code : 128 + constants.signals[signal])
+  process.exit(commandStatus)
 })
 // The sandbox ends with this process, so it has to outlast a server that is cleaning up.
-process.on('SIGTERM', () => void stop(0))
-process.stdout.on('error', () => void stop(0))
+process.on('SIGTERM', () => void stop('by-node'))
+process.stdout.on('error', () => void stop('by-node'))
 
 let previousLine = waitForPort().then((open) => {
   const write = (line: string): void => void process.stdout.write(`${line}\n`)
@@ -56,7 +59,7 @@ const lines = new LineSplitter(Infinity, {
   line: (text) => void (previousLine = previousLine.then(() => relay?.send(text))),
   tooLong: () => undefined,
 })
-process.stdin.on('data', (chunk: Buffer) => lines.push(chunk)).on('end', () => void stop(0))
+process.stdin.on('data', (chunk: Buffer) => lines.push(chunk)).on('end', () => void stop('by-node'))
 
 function commandEnvironment(): NodeJS.ProcessEnv {
   const variables = Object.entries(process.env)
@@ -117,22 +120,23 @@ async function giveUp(reason: string): Promise<void> {
   // If the command has crashed, its own exit code and last output should be what the node sees.
   await pause(defaultLimits.drainMs, {})
   if (!isStopping) note(`the server ${reason}, so it is stopped`)
-  await stop(1)
+  await stop('by-adapter')
 }
 
-async function stop(exitCode: number): Promise<void> {
+async function stop(signalled: 'by-node' | 'by-adapter'): Promise<void> {
   if (isStopping) return
   isStopping = true
-  setTimeout(() => process.exit(exitCode), defaultLimits.exitGraceMs + defaultLimits.termGraceMs)
+  setTimeout(() => process.exit(1), defaultLimits.exitGraceMs + defaultLimits.termGraceMs)
   // A launcher such as npm may end without passing the signal on, or without waiting for the server.
   const pids = processTree(process.pid).slice(1)
   await relay?.close()
-  for (const pid of pids)
+  for (const pid of signalled === 'by-adapter' ? pids : [])
     try {
       process.kill(pid, 'SIGTERM')
     } catch {
       // The process has already ended.
     }
-  while (pids.some((pid) => readStat(pid)?.isZombie === false)) await pause(pollMs, {})
-  process.exit(exitCode)
+  const isRunning = (): boolean => commandStatus === null || pids.some((pid) => readStat(pid)?.isZombie === false)
+  while (isRunning()) await pause(pollMs, {})
+  process.exit(signalled === 'by-adapter' ? 1 : commandStatus)
 }

@@ -104,7 +104,8 @@ export class Relay {
       return this.#report({ id, kind: 'not-sent', clause: 'no longer recognizes the session' })
     const advice = id === this.#initializeId ? this.#handshakeAdvice(failure.status) : ''
     const clause = failure.error.message.replace(`server ${settings.server} `, '') + advice
-    const report = (): void => this.#report({ id, kind: failure.kind, clause })
+    const isBroken = failure.kind === 'unknown' && failure.status === undefined
+    const report = (): void => this.#report({ id, kind: failure.kind, clause, ...(isBroken && { isBroken }) })
     // If the server has crashed, its exit code and its last output tell the caller more. So wait briefly for the exit.
     if (failure.kind === 'unknown') clock.after(defaultLimits.drainMs, report)
     else report()

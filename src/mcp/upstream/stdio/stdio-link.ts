@@ -242,7 +242,9 @@ class StdioLink implements Link {
   }
 
   async close(): Promise<void> {
-    const { exitGraceMs } = this.#options.limits
+    const { limits, server } = this.#options
+    // A command with `listen` does not see its input end, so its time to exit begins with SIGTERM.
+    const exitGraceMs = server.listen ? Math.min(sessionEndMs, limits.exitGraceMs) : limits.exitGraceMs
     const graceMs = this.#hasEnded ? 0 : exitGraceMs
     this.#flush()
     this.#end('was stopped')
@@ -250,7 +252,9 @@ class StdioLink implements Link {
     // The package's code may still be being copied into the volume. The next process must not get the volume before
     // that has ended.
     if (this.#locating !== null) await this.#locating
-    await this.#child?.end(graceMs)
+    if (this.#child === null) return
+    await this.#child.end(graceMs, this.#events.takeStep, limits.termGraceMs + limits.exitGraceMs - exitGraceMs)
+    this.#events.exited?.(this.#child.hasCrashed)
   }
 
   #enqueue(id: number | null, text: RawMessage): LinkFailure | null {
@@ -310,6 +314,8 @@ class StdioLink implements Link {
   }
 }
 
+/** How long the adapter of `listen` gets to end its session. */
+const sessionEndMs = 200
 /** The high-water mark of a pipe's stream. */
 const writeBytesMax = 16 * 1024
 

@@ -7,6 +7,7 @@ import type { ServerName } from '../../../model/ids.ts'
 import { describeError } from '../../../model/operating-error.ts'
 import { isQuestion } from '../../../model/server/questions.ts'
 import { volumeReference, volumeVariable } from '../../../model/server/volume.ts'
+import type { StepTaker } from '../../../process/child/process-group.ts'
 import { asJsonText, jsonScalarAt } from '../../../std/json/json-text.ts'
 import type { Call } from '../../calls/call.ts'
 import { readServerMessages, type ServerMessage } from '../../protocol/server-messages.ts'
@@ -38,6 +39,8 @@ export type ProcessVolume = {
 export type AttachedVolume = {
   /** Set only for a user's volume. */
   readonly content?: VolumeContent
+  /** Where a sandbox shows the volume. Unset below feature level 14. */
+  readonly path?: string | undefined
   processStarted(pid: number): void
   /** Nothing that a process writes is stored unless it gets this far. */
   processReady(): void
@@ -50,8 +53,10 @@ export type AttachedVolume = {
   questionAsked(): () => Promise<void> | null
   /** Called before the calls in flight learn that the process is ending. */
   processEnded(): void
+  /** Takes each step of the process's stop, after `processEnded`. Never rejects. */
+  readonly takeStep: StepTaker
   /** Called once the process is gone. Never rejects. */
-  detach(): Promise<void>
+  detach(hasCrashed?: boolean): Promise<void>
 }
 
 export type SentCall = {
@@ -79,22 +84,23 @@ export function withVolume(
     const env = Object.fromEntries(Object.entries(link.env).map(([variable, value]) => [variable, fill(value)]))
     // A sandbox has its own place for what launchers download.
     const home = settings?.home && { ...(!sandbox && programs.launcherHome()), HOME: directory }
-    const links = linksOf({
+    const filled = {
       ...link,
       args: link.args.map(fill),
       env: { ...home, ...env, [volumeVariable]: directory },
       cwd: link.cwd && fill(link.cwd),
-    })
-    const prepare = (): void => {
-      if (home) programs.linkCache(server, directory)
     }
-    return new VolumeLink(name, { attach, prepare }, links, events)
+    const prepare = ({ path }: AttachedVolume): LinkSource => {
+      if (home) programs.linkCache(server, directory)
+      return linksOf({ ...filled, volumePath: path })
+    }
+    return new VolumeLink(name, { attach, prepare }, events)
   }
   return { open, close: () => Promise.resolve() }
 }
 
-/** `prepare` runs between `attach` and the start of the process. */
-type VolumeSteps = Pick<ProcessVolume, 'attach'> & { readonly prepare: () => void }
+/** `prepare` runs after `attach`, and returns what starts the process. */
+type VolumeSteps = Pick<ProcessVolume, 'attach'> & { readonly prepare: (volume: AttachedVolume) => LinkSource }
 
 class VolumeLink implements Link {
   readonly hasSession = false
@@ -109,19 +115,20 @@ class VolumeLink implements Link {
   readonly #questions = new Map<unknown, ReturnType<AttachedVolume['questionAsked']>>()
   #volume: AttachedVolume | null = null
   #process: Link | null = null
+  /** Null while the process runs. One that ends by itself has crashed, unless its link reports a clean exit. */
+  #hasCrashed: boolean | null = null
   readonly #ended = new AbortController()
 
-  constructor(server: ServerName, { attach, prepare }: VolumeSteps, links: LinkSource, events: LinkEvents) {
+  constructor(server: ServerName, { attach, prepare }: VolumeSteps, events: LinkEvents) {
     this.#server = server
     this.#events = events
     this.#attaching = attach(this.#ended.signal)
       .then((volume) => {
         this.#volume = volume
-        prepare()
-        return volume
+        return { volume, links: prepare(volume) }
       })
       .then(
-        (volume) => this.#start(volume, links),
+        ({ volume, links }) => this.#start(volume, links),
         (error: unknown) => this.#endUnstarted(`cannot get its volume: ${describeError(error)}`),
       )
   }
@@ -152,7 +159,7 @@ class VolumeLink implements Link {
 
   abandon(id: number, cancelText: string): 'withdrawn' | 'sent' {
     if (this.withdraw(id)) return 'withdrawn'
-    this.#calls.get(id)?.abandoned(() => this.#calls.delete(id))
+    this.#abandoned(id)
     return this.#process?.abandon(id, cancelText) ?? 'withdrawn'
   }
 
@@ -185,12 +192,13 @@ class VolumeLink implements Link {
   }
 
   async close(): Promise<void> {
+    this.#hasCrashed ??= false
     this.#volume?.processEnded()
     if (this.#process === null) this.#endUnstarted('was stopped')
     else await this.#process.close()
     this.#endQuestions()
     await this.#attaching
-    await this.#volume?.detach()
+    await this.#volume?.detach(this.#hasCrashed)
   }
 
   #start(volume: AttachedVolume, links: LinkSource): void {
@@ -202,7 +210,8 @@ class VolumeLink implements Link {
         events.message(text, requestId)
       },
       failed: (requestId, failure) => {
-        this.#answered(requestId)
+        if ('isBroken' in failure) this.#abandoned(requestId)
+        else this.#answered(requestId)
         events.failed(requestId, failure)
       },
       spawned(pid) {
@@ -211,7 +220,10 @@ class VolumeLink implements Link {
       },
       confined: (sandbox) => events.confined?.(sandbox),
       missed: () => events.missed(),
-      ended(end) {
+      takeStep: (step) => volume.takeStep(step),
+      exited: (hasCrashed) => (this.#hasCrashed = hasCrashed),
+      ended: (end) => {
+        this.#hasCrashed ??= true
         volume.processEnded()
         events.ended(end)
       },
@@ -242,6 +254,10 @@ class VolumeLink implements Link {
     const end = this.#questions.get(id)
     this.#questions.delete(id)
     return end?.() ?? null
+  }
+
+  #abandoned(id: number): void {
+    this.#calls.get(id)?.abandoned(() => this.#calls.delete(id))
   }
 
   #answered(id: number): void {

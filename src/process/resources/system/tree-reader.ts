@@ -1,5 +1,6 @@
 /** Measures one tree through /proc. A process that was once seen in the tree stays in it when its parent exits. */
 import { statfsSync, statSync } from 'node:fs'
+import { fixedVolumePath } from '../../../model/server/volume.ts'
 import { fieldOf, readKernelFile } from '../../../std/os/kernel-files.ts'
 import { readStat, threadsOf, type ProcessStat } from '../../../std/os/process-tree.ts'
 import { emptyReading, type Reading } from '../machine.ts'
@@ -101,7 +102,11 @@ export class TreeReader {
 function privateTmpfsBytes(pid: number, directory: string): number | null {
   const inside = `/proc/${pid}/root${directory}`
   try {
-    if (statSync(inside).dev === statSync(directory, { throwIfNoEntry: false })?.dev) return null
+    // It may be the node's own directory, or a folder of the server's volume.
+    const others = [directory, `/proc/${pid}/root${fixedVolumePath}`].map(
+      (each) => statSync(each, { throwIfNoEntry: false })?.dev,
+    )
+    if (others.includes(statSync(inside).dev)) return null
     const { type, blocks, bfree, bsize } = statfsSync(inside)
     return type === tmpfsType ? (blocks - bfree) * bsize : null
   } catch {

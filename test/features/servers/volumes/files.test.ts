@@ -77,26 +77,28 @@ it.each([
   ['**/*.json', ['a.json', 'a/.package/b.json'], ['.package/code.json', '.package/main/package.json']],
   ['.*', ['.cache/a', '.packages'], ['.package', '.package/main/index.js']],
   ['.package/main/*.log', ['.package/main/a.log'], ['.package/main/index.js']],
+  ['**/*', ['a', 'b/c'], ['.sandbox-tmp', '.sandbox-tmp/a', '.package/a']],
+  ['.sandbox-tmp/*.log', ['.sandbox-tmp/a.log', '.sandbox-tmp/hsperfdata_ada/7'], ['.sandbox-tmp/a', 'hsperfdata_ada']],
   ['a/**/*a*a*a*a*b', ['a/aaaab', 'a/x/y/aaaaab'], [`a/${'a'.repeat(255)}`]],
 ])('matches the pattern %s', (pattern, excluded, kept) => {
   expect([...excluded, ...kept].filter(exclusionOf([pattern]))).toEqual(excluded)
 })
 
-it("makes the volume the home, and leaves launchers' downloads where they were", () => {
-  const envOf = (volume) => {
-    const linksOf = vi.fn<(link: unknown) => void>()
+it("makes the volume the home, and leaves launchers' downloads where they were", async () => {
+  const envOf = async (volume) => {
+    const { promise, resolve } = Promise.withResolvers()
     withVolume(
       { name: 's', volume },
       { args: [], env: { UV_CACHE_DIR: '/own' } },
-      () => ({ directory: '/v', attach: () => new Promise(() => undefined) }),
-      linksOf,
-      realPrograms(null),
+      () => ({ directory: '/v', attach: async () => ({}) }),
+      (link) => (resolve(link), { open: () => ({}) }),
+      { ...realPrograms(null), linkCache() {} },
     ).open({})
-    return linksOf.mock.calls[0][0].env
+    return (await promise).env
   }
-  expect(envOf({})).toEqual({ QUORATE_VOLUME: '/v', UV_CACHE_DIR: '/own' })
+  expect(await envOf({})).toEqual({ QUORATE_VOLUME: '/v', UV_CACHE_DIR: '/own' })
   const npmCache = path.join(process.env['HOME'], '.npm')
-  expect(envOf({ home: true })).toMatchObject({ HOME: '/v', npm_config_cache: npmCache, UV_CACHE_DIR: '/own' })
+  expect(await envOf({ home: true })).toMatchObject({ HOME: '/v', npm_config_cache: npmCache, UV_CACHE_DIR: '/own' })
 })
 
 it("starts a new volume with the files of the sandbox's home", async () => {

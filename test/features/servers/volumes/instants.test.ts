@@ -22,11 +22,13 @@ describe('a call whose client has given up', () => {
     await server.write('a', 'old')
     await server.call(() => (fs.writeFileSync(server.file('a'), 'ha'), timedOut))
     clock.advance(checkpointIntervalMs)
-    expect(await server.call(() => undefined)).toBe(result)
-    expect([record().sequence, server.restart.mock.calls.length]).toEqual([1, 0])
+    const [cancelled, repeated] = [server.sent, vi.fn<() => void>()]
+    void server.call(() => undefined).then((outcome) => repeated(outcome, record().sequence))
+    await until(() => expect(clock.monotonic()).toBeGreaterThan(checkpointIntervalMs + 4 * slowCallMs), 50)
+    expect([record().sequence, server.restart.mock.calls.length, repeated.mock.calls]).toEqual([1, 0, []])
     fs.writeFileSync(server.file('a'), 'whole')
-    server.sent.answered()
-    await until(() => expect(record().sequence).toBe(2))
+    cancelled.answered()
+    await until(() => expect(repeated).toHaveBeenCalledWith(result, 2), 1)
     expect((await moved()).a).toMatch(/ whole$/)
   })
 
@@ -94,14 +96,29 @@ describe('a call that waits for its user', () => {
 })
 
 describe('a call that changes nothing', () => {
-  it('succeeds in a full volume, also after a restart', async () => {
+  it('is refused in a full volume, also after a restart, until calls have deleted enough', async () => {
     const server = await setUp().start(0, { bytesMax: MiB })
-    expect((await server.write('big', randomBytes(2 * MiB))).kind).toBe('unknown')
-    expect(await server.call(() => undefined)).toBe(result)
-    expect((await server.write('small', '1')).kind).toBe('unknown')
+    for (const name of ['a', 'b']) expect((await server.write(name, randomBytes(2 * MiB))).kind).toBe('unknown')
+    expect((await server.call(() => undefined)).error.message).toMatch(/the volume is full.*tools\.TOOL\.readOnly/)
     await server.end()
     await server.attach({ bytesMax: MiB })
-    expect(await server.call(() => undefined)).toBe(result)
+    expect((await server.call(() => undefined)).kind).toBe('unknown')
+    expect((await server.call(() => fs.rmSync(server.file('a')))).kind).toBe('unknown')
+    expect(await server.call(() => fs.rmSync(server.file('b')))).toBe(result)
+  })
+
+  it('waits for a slow call if it may repeat one that has timed out behind that call', async () => {
+    const { start, until, clock, record } = setUp()
+    const server = await start()
+    const [slow, first, repeated] = [Promise.withResolvers(), vi.fn<() => void>(), vi.fn<() => void>()]
+    void server.call(() => slow.promise)
+    void server.call(() => fs.writeFileSync(server.file('a'), '1'), 1000).then(({ kind }) => first(kind))
+    await until(() => expect(first).toHaveBeenCalledWith('unknown'), 100)
+    void server.call(() => undefined).then((outcome) => repeated(outcome, record().entries))
+    const since = clock.monotonic()
+    await until(() => expect(clock.monotonic()).toBeGreaterThan(since + 8 * slowCallMs), 50)
+    slow.resolve()
+    await until(() => expect(repeated).toHaveBeenCalledWith(result, 1), 1)
   })
 
   it('waits neither for a slow call nor for the write behind it', async () => {

@@ -102,17 +102,18 @@ it('stores what a server saved before it exited by itself', async () => {
   expect((await moved()).a).toMatch(/ saved$/)
 })
 
-it.runIf(process.platform === 'linux').each([
-  ['between calls', 'newer', () => undefined],
-  ['during a call', 'old', (server) => server.call(() => ({ kind: 'unknown' }))],
-  ['by a power cut', 'old', restartMachine],
-])('after a node was killed %s, has the %s file', async (_, expected, act) => {
+it.each([
+  ['its node between calls', () => undefined],
+  ['its node during a call', (server) => server.call(() => ({ kind: 'unknown' }))],
+  ['its machine', restartMachine],
+  ['the server', (server) => server.attached.detach(true)],
+])('returns to the last checkpoint after a crash of %s', async (_, act) => {
   const { start, boot } = setUp()
   const server = await start()
   await server.write('a', 'old')
   fs.writeFileSync(server.file('a'), 'newer')
   await Promise.resolve(act(server))
-  expect(textOf(await boot(0, server.dir).attach())).toBe(expected)
+  expect(textOf(await boot(0, server.dir).attach())).toBe('old')
 })
 
 it('stores the refused writes of a full volume once its limit is raised', async () => {

@@ -70,6 +70,7 @@ export function setUp() {
         attached.processStarted(child.pid)
         onTestFinished(async () => {
           attached.processEnded()
+          if (child.exitCode !== null || child.signalCode !== null) return
           process.kill(-Number(child.pid), 'SIGKILL')
           await once(child, 'exit')
         })

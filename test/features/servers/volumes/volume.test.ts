@@ -50,7 +50,7 @@ describe('a volume', () => {
     limits.entries = 5
     const write = () =>
       server.call(() => 'abcdef'.split('').forEach((name) => fs.writeFileSync(server.file(name), name)))
-    const refusal = /more than 5 files, directories and links, which is the limit; .* in volume\.exclude$/
+    const refusal = /more than 5 files, directories and links, which is the limit; .* in volume\.exclude; /
     expect((await write()).error.message).toMatch(refusal)
     const scan = vi.spyOn(server.directory, 'scan')
     expect((await write()).error.message).toMatch(refusal)

@@ -2,19 +2,22 @@
  * The patterns of `volume.exclude`. Each starts at the volume's root. `*` and `?` match within a name, and `**` any
  * depth.
  */
+import { tmpFolder } from '../../../../model/server/volume.ts'
+
 export type Exclusion = (path: string) => boolean
 
-/**
- * Holds the code of a server's package, which is the node's to manage. No wildcard matches it, so no pattern hits it by
- * accident.
- */
+/** Holds the code of a server's package, which is the node's to manage. */
 export const packageDirectory = '.package'
+
+/** No wildcard matches these, so no pattern hits them by accident. */
+const reserved = new Set([packageDirectory, tmpFolder])
+/** Java ignores `TMPDIR` for its counters, which change all the time. */
+const neverStored = `${tmpFolder}/hsperfdata_*`
 
 /** A path is also excluded if a directory above it is. */
 export function exclusionOf(patterns: readonly string[] = []): Exclusion {
-  if (patterns.length === 0) return () => false
   // A final `**` means the content of a directory, so the directory itself is kept.
-  const parsed = patterns.map((pattern) => {
+  const parsed = [...patterns, neverStored].map((pattern) => {
     const names = pattern
       .replace(/\/$/, '')
       .replace(/(?<=^|\/)\*\*$/, '*')
@@ -27,7 +30,7 @@ export function exclusionOf(patterns: readonly string[] = []): Exclusion {
   return (path) => {
     if (!prefixes.some((prefix) => path.startsWith(prefix))) return false
     const names = path.split('/')
-    const applies = ([first]: readonly string[]): boolean => names[0] !== packageDirectory || first === packageDirectory
+    const applies = ([first]: readonly string[]): boolean => !reserved.has(names[0] ?? '') || first === names[0]
     return parsed.some((pattern) => applies(pattern) && matches(pattern, names, '**', matchesName))
   }
 }

@@ -157,15 +157,21 @@ export class VolumeFull extends OperatingError {
 }
 
 /** `volume` is `SERVER`, or `SERVER/OWNER` for a user's. */
-export function refusalOf(volume: string, usage: Usage, bytesMax: number): VolumeFull {
+export function refusalOf(volume: string, usage: Usage, bytesMax: number, more = ''): VolumeFull {
   const remedy =
     usage.entries > limits.entries || usage.bytes > limits.bytes
       ? 'list a folder that need not be stored in volume.exclude'
       : `run ${raiseCommand(serverOf(volume), 'bytesMax', Math.min(2 * usage.bytes, limits.bytes))}`
   return new VolumeFull(
-    `${overflowOf(usage, bytesMax)}; delete files through the server, or ask an admin to ${remedy}`,
+    `${overflowOf(usage, bytesMax)}; delete files through the server, or ask an admin to ${remedy}${more}`,
     usage,
   )
+}
+
+/** Further advice for a full volume in which /tmp is large. */
+export function tmpAdvice(volume: string, tmpBytes: number, { bytes }: Usage): string {
+  if (4 * tmpBytes < bytes) return ''
+  return `; /tmp takes ${sizeText(tmpBytes)}, and if it has only scratch files, \`quorate server update ${serverOf(volume)} --set volume.tmp=false\` keeps it in memory`
 }
 
 export function raiseCommand(server: string, key: 'bytesMax' | 'totalBytesMax', bytes: number): string {

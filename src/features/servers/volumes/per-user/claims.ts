@@ -21,6 +21,7 @@ import { pause } from '../../../../std/pause.ts'
 import { within } from '../../../../std/within.ts'
 import { lateStartWaitMs, readLeaseMs, readLeaseWaitMs, renewalWaitMs } from '../../placement/leases.ts'
 import { awaitHandOver, type HandOverParts } from '../hand-over.ts'
+import { placed } from '../state.ts'
 import type { VolumeOptions } from '../volume.ts'
 import { releaseUserVolume, userVolumesMax } from './state.ts'
 
@@ -32,6 +33,8 @@ export type ClaimParts = HandOverParts &
 
 export type ClaimRequest = {
   readonly name: string
+  /** The volume's directory on this node. */
+  readonly directory: string
   /** Needed only for a new volume. */
   readonly principal: string | undefined
   /** The node of the user's last process, which may have the files that a new volume starts with. */
@@ -67,7 +70,7 @@ export class UserVolumeClaims {
   }
 
   /** Returns the writer's token, or null if another node has claimed the volume meanwhile. */
-  async claim({ name, principal, formerNode, cancelled }: ClaimRequest): Promise<number | null> {
+  async claim({ name, directory, principal, formerNode, cancelled }: ClaimRequest): Promise<number | null> {
     const { state, node, clock } = this.#parts
     const record = state.tables.volumes.get(name)
     if (record === undefined && principal === undefined)
@@ -83,7 +86,7 @@ export class UserVolumeClaims {
     const from = (record === undefined ? formerNode : record.node) ?? node
     const isReleased = from === node || (await this.#release(from as NodeId, { name, epoch }, cancelled))
     if (cancelled.aborted) throw new OperatingError('cancelled', 'the process was stopped')
-    const input = { name, node, epoch, principal }
+    const input = { name, node, epoch, principal, ...placed(state, directory) }
     const writer = await acrossElection(() => state.propose('claim', input), { clock, isIdempotent: true })
     if (writer === 'fenced') return null
     const waitMs = record === undefined ? 0 : isReleased ? quietAt - clock.monotonic() : readLeaseWaitMs

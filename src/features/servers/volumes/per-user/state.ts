@@ -9,7 +9,7 @@
 import { levelOf } from '../../../../model/cluster/feature-level.ts'
 import type { ServerName } from '../../../../model/ids.ts'
 import type { HandOverMethod } from '../hand-over.ts'
-import { emptyVolume, volumesState, type Creation, type VolumeRecord } from '../state.ts'
+import { emptyVolume, volumesState, withPath, type Creation, type VolumeRecord } from '../state.ts'
 import type { ApplyContext, StateModule } from '../../../../state/machine/module.ts'
 import type { Layer, Usage } from '../core/image.ts'
 import type { VolumeAccess } from '../../../../model/server/volume-access.ts'
@@ -65,7 +65,7 @@ export const userVolumesState: StateModule<Specs, Commands> = {
     create(context, input) {
       const { volumes } = context.tables
       const record = volumes.get(input.name) ?? emptyUserVolume(context, input)
-      volumes.set(input.name, record)
+      volumes.set(input.name, withPath(record, input))
       return record.id
     },
     /** The node of the last claim may repeat its epoch. */
@@ -76,7 +76,7 @@ export const userVolumesState: StateModule<Specs, Commands> = {
       if (epoch !== record.epoch + 1 && (epoch !== record.epoch || node !== record.node)) return 'fenced'
       // Only a volume that exists has a known principal, and a repeated claim must not bring a deleted one back.
       if (input.principal === undefined && !tables.volumes.has(name)) return 'fenced'
-      tables.volumes.set(name, { ...record, node, epoch, writer: index, problem: null })
+      tables.volumes.set(name, { ...withPath(record, input), node, epoch, writer: index, problem: null })
       return index
     },
   },

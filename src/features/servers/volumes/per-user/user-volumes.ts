@@ -17,8 +17,9 @@ import { anonymousKey, credentialKey } from '../../../../model/identity/caller.t
 import type { ServerName } from '../../../../model/ids.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import type { Principal } from '../../../../model/identity/principal.ts'
-import type { VolumeSettings } from '../../../../model/server/volume.ts'
+import { fixedVolumePath, type VolumeSettings } from '../../../../model/server/volume.ts'
 import { findsEarlierFiles, type VolumeAccess } from '../../../../model/server/volume-access.ts'
+import { takeAtOnce } from '../../../../process/child/process-group.ts'
 import type { Pool } from '../../../../process/pool.ts'
 import { acrossElection } from '../../../../state/across-election.ts'
 import type { ModuleHandle } from '../../../../state/module-handle.ts'
@@ -119,10 +120,10 @@ export class UserVolumes {
     const { sequence = 0, writer = 0, access: earlier } = state.tables.volumes.get(name) ?? {}
     const isInReach = sequence === 0 || !earlier || !access || findsEarlierFiles(earlier, access)
     const stored = isInReach ? 'kept' : 'out-of-reach'
-    const detach = (): Promise<void> => {
+    const detach = (hasCrashed?: boolean): Promise<void> => {
       // The first report may have been lost, or the cluster may have been upgraded since.
       if (isInReach && access) this.#reportAccess(name, writer, access)
-      return attached.detach().then(note).finally(release)
+      return attached.detach(hasCrashed).then(note).finally(release)
     }
     note()
     if (isInReach && access) this.#reportAccess(name, writer, access)
@@ -143,11 +144,13 @@ export class UserVolumes {
     await directoryAt(directory).replace([], () => [])
     const detach = (): Promise<void> => this.#copies.removeScratch(directory)
     return {
+      path: fixedVolumePath,
       processStarted: ignore,
       processReady: ignore,
       callSent: () => null,
       questionAsked: () => () => null,
       processEnded: ignore,
+      takeStep: takeAtOnce,
       detach,
     }
   }
@@ -237,7 +240,7 @@ export class UserVolumes {
   }
 
   async #claim(name: string, entry: WorkingCopy, cancelled: AbortSignal): Promise<number | null> {
-    const { state, principals, isGone, nodeOf, clock } = this.#options
+    const { state, principals, isGone, nodeOf, dataDir, clock } = this.#options
     const { server, owner } = readUserVolumeKey(name)
     const yieldsMs = entry.yieldsUntil - clock.monotonic()
     if (yieldsMs > 0) return pause(yieldsMs, { clock }).then(() => null)
@@ -248,7 +251,8 @@ export class UserVolumes {
     }
     const isNew = !state.tables.volumes.has(name)
     const principal = isNew ? (entry.principal ?? principals().get(owner)) : undefined
-    return this.claims.claim({ name, principal, formerNode: nodeOf(server, owner), cancelled })
+    const directory = volumeDirectory(dataDir, server, owner)
+    return this.claims.claim({ name, directory, principal, formerNode: nodeOf(server, owner), cancelled })
   }
 
   #recordChanged(name: string): void {
