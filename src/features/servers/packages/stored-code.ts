@@ -6,6 +6,7 @@
  * destroys what the server has written: a file that the server has created, changed or deleted stays so. Only where one
  * has a file and the other a directory is the server's set aside under another name, as releases up to 0.12.0 did with
  * any file that both had changed. It returns to its place with a version that ships what the server had started from.
+ * A database and its journals count as one file (volumes/core/databases.ts).
  *
  * The volume's content is the server's, so every path in it is checked for links before it is used. No process runs
  * while the code is replaced.
@@ -15,6 +16,7 @@ import fs from 'node:fs'
 import path from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { noFollowReadFlags, removeNoFollow } from '../../../std/os/no-follow.ts'
+import { databaseOf, journalsOf } from '../volumes/core/databases.ts'
 import { isPlaceholder, stampBytesMax, stampName } from '../volumes/core/placeholders.ts'
 import { copyFile, filesBelow, isReal, kindOf, makeDirectory, makeParents } from './safe-paths.ts'
 
@@ -70,10 +72,12 @@ export async function fingerprintsOf({ from, paths }: Code): Promise<Stamp['ship
 export async function filesKeptOver(code: Stamp['shipped'], main: string): Promise<string[]> {
   const { shipped } = readStamp(path.dirname(main)) ?? {}
   const kept: string[] = []
+  const databases = await writtenDatabases(main, shipped ?? code, code)
   for (const [file, [wanted = '']] of code) {
     const earlier = shipped?.get(file) ?? []
     if (file.endsWith('/') || earlier.includes(wanted) || !isInside(main, file)) continue
-    if (isWritten(await fingerprintOf(path.join(main, file)), [...earlier, wanted])) kept.push(file)
+    const found = databases.has(databaseOf(file)) ? partOfDatabase : await fingerprintOf(path.join(main, file))
+    if (isWritten(found, [...earlier, wanted])) kept.push(file)
   }
   return kept
 }
@@ -86,11 +90,36 @@ export function adoptFiles(from: string, files: readonly string[], main: string)
 /** In place of a fingerprint. */
 const placeholder = 'placeholder'
 
+/** In place of the fingerprint of each file of a database that the server has written, also of one that is missing. */
+const partOfDatabase = 'file of a database'
+
 const isCode = (found: string | null, shipped: readonly string[]): boolean =>
   found === placeholder || shipped.includes(found ?? '')
 
 const isWritten = (found: string | null, shipped: readonly string[]): boolean =>
   found?.startsWith('file ') === true && !isCode(found, shipped)
+
+/**
+ * The databases that the server has written and that have a journal, in the directory or in the `next` version. With a
+ * journal of another database, one is corrupt.
+ */
+async function writtenDatabases(main: string, shipped: Stamp['shipped'], next: Stamp['shipped']): Promise<Set<string>> {
+  const sizeOf = (file: string): number => {
+    const stats = isInside(main, file) ? fs.lstatSync(path.join(main, file), { throwIfNoEntry: false }) : undefined
+    return stats?.isFile() ? stats.size : 0
+  }
+  const isListed = (file: string): boolean => shipped.has(file) || next.has(file)
+  const written = new Set<string>()
+  for (const database of new Set([...shipped.keys(), ...next.keys()].map(databaseOf))) {
+    const journals = journalsOf(database)
+    // Of thousands of files, hardly any has a journal.
+    const hasJournal = journals.some((each) => isListed(each) || fs.existsSync(path.join(main, each)))
+    if (!hasJournal || sizeOf(database) === 0) continue
+    for (const file of [database, ...journals].filter((each) => sizeOf(each) > 0))
+      if (isWritten(await fingerprintOf(path.join(main, file)), shipped.get(file) ?? [])) written.add(database)
+  }
+  return written
+}
 
 const asideNameOf = (file: string): string => `${file}.replaced-${randomBytes(4).toString('hex')}`
 
@@ -103,6 +132,7 @@ class Replacement {
   /** What it held when the server last ran. */
   readonly #before: Map<string, readonly string[]>
   #setAside: SetAside[]
+  #databases: ReadonlySet<string> = new Set()
 
   constructor(main: string) {
     this.#main = main
@@ -145,6 +175,7 @@ class Replacement {
    * after an interruption the files of both versions are still recognized as code.
    */
   async install(from: string, code: Stamp['shipped'], digest: string, isRepair: boolean): Promise<void> {
+    this.#databases = await writtenDatabases(this.#main, this.#stamp ? this.#before : code, code)
     const next = new Map(code)
     const due: string[] = []
     const kept: string[] = []
@@ -222,6 +253,7 @@ class Replacement {
   }
 
   async #present(file: string): Promise<string | null> {
+    if (this.#databases.has(databaseOf(file))) return partOfDatabase
     return isInside(this.#main, file) ? fingerprintOf(this.#at(file)) : null
   }
 

@@ -58,6 +58,28 @@ it('gives a restored volume the code of another version', async () => {
   expect(next.texts()).toEqual({ 'main.js': 'code 2', 'notes.json': 'mine', created: 'mine' })
 })
 
+it.each([
+  ['drops it', {}],
+  ['ships another', { 'notes.db': 'test data' }],
+  ['ships another with its journal', { 'notes.db': 'test data', 'notes.db-wal': 'test rows', 'notes.db-shm': 'index' }],
+])('keeps a shipped database whose journal the server has written, if the next version %s', async (_, files) => {
+  const { start } = setUpWithCode()
+  const server = await start(0, { 'main.js': 'code 1', 'notes.db': 'seed', 'other.db': 'seed' })
+  await server.call(() => fs.writeFileSync(server.at('other.db-wal'), ''))
+  await server.call(() => fs.writeFileSync(server.at('notes.db-wal'), 'row'))
+  const next = await start(1, { 'main.js': 'code 2', 'other.db': 'new seed', ...files })
+  const others = { 'main.js': 'code 2', 'other.db': 'new seed', 'other.db-wal': '' }
+  expect(next.texts()).toEqual({ ...others, 'notes.db': 'seed', 'notes.db-wal': 'row' })
+})
+
+it("replaces a shipped database with its shipped journal, and puts no journal beside the server's own", async () => {
+  const { start } = setUpWithCode()
+  const version = (text) => ({ 'main.js': text, 'a.db': text, 'a.db-wal': text, 'b.db': text, 'b.db-wal': text })
+  const server = await start(0, version('1'))
+  await server.call(() => (fs.writeFileSync(server.at('b.db'), 'mine'), fs.writeFileSync(server.at('b.db-wal'), '')))
+  expect((await start(1, version('2'))).texts()).toEqual({ ...version('2'), 'b.db': 'mine', 'b.db-wal': '' })
+})
+
 it('counts a shipped file toward the limit once the server has changed it', async () => {
   const server = await setUpWithCode().withWrites()
   const { error } = await server.call(() => fs.appendFileSync(server.at('model.bin'), 'x'))
