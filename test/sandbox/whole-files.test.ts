@@ -25,7 +25,7 @@ const otherWays = ['WAL', 'rename', 'DELETE', 'append']
 class Play {
   readonly history = []
   readonly problems = []
-  readonly #acknowledged = new Set()
+  readonly #acknowledged = new Set<string>()
   readonly #random: Random
   readonly #name: string
   #count = 0

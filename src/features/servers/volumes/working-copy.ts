@@ -223,7 +223,7 @@ export class WorkingCopy {
 
   async describeChanges(open: Inodes): Promise<Changes> {
     const differences = await this.#survey.differences()
-    const shrunk = [...differences].flatMap(([path, found]) => {
+    const shrunk = [...differences].flatMap(([path, found]): (number | 'deleted')[] => {
       const stored = this.#image.entries.get(path)
       if (stored?.kind !== 'file') return []
       return !isFile(found) ? ['deleted'] : found.bytes < stored.bytes && !open.has(found.inode) ? [found.bytes] : []

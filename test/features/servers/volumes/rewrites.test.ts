@@ -28,9 +28,9 @@ async function withServer(beforeReady = '') {
   await act(beforeReady)
   server.attached.processReady()
   const settled = async (promise, stepMs = 5) => {
-    const done = vi.fn<() => void>()
-    void promise.then(done)
-    await bed.until(() => expect(done).toHaveBeenCalled(), stepMs)
+    const hasSettled = vi.fn<() => void>()
+    void promise.then(hasSettled)
+    await bed.until(() => expect(hasSettled).toHaveBeenCalled(), stepMs)
     return promise
   }
   return {
