@@ -26,7 +26,7 @@ export function listsForAnsweringClients(server: Definition): boolean {
   return server.questions === true && isInferred && !hasOneProcessPerUser && isExternal(server)
 }
 
-/** The `details.limit` of a call that was running when a shared server's question was dismissed. It is never repeated. */
+/** The `details.limit` of a call that was running when a server's question got no answer. It is never repeated. */
 export const questionLimit = 'question'
 
 /** One sentence on a server with `questions: false`, without its subject. */

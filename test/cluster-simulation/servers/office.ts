@@ -14,11 +14,12 @@ function files(deleted: string[]) {
     await process.sleep(Number(env.START_MS ?? 100))
     const notes = []
     const tasks = new Map()
-    /** `isCareless`: it takes any error for a client that cannot answer. */
-    const remove = async ({ file, afterMs = 0, isCareless = false, _meta, mode }) => {
+    /** `isCareless`: it takes any error for a client that cannot answer. `isWary`: it takes one for a refusal. */
+    const remove = async ({ file, afterMs = 0, isCareless = false, isWary = false, _meta, mode }) => {
       await process.sleep(afterMs)
       if (process.clientCapabilities.elicitation) {
         const { result, error } = await process.ask(question, { message: `Delete ${file}?`, mode, _meta })
+        if (error !== undefined && isWary) return 'nothing was deleted'
         if (error !== undefined && !isCareless) throw new Error(error.message)
         if (error === undefined && result.action !== 'accept') return 'kept'
       }

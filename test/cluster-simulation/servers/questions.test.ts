@@ -266,6 +266,74 @@ describe('a workflow step', () => {
   )
 })
 
+const unshared = {
+  'no flag': { state: 'unknown' },
+  '--stateful': { state: 'stateful' },
+  'a personal credential': { state: 'unknown', env: personal },
+  'a URL for each user': { command: undefined, url: 'http://files.test/sessions', isolation: 'principal' },
+}
+
+describe.each(Object.entries({ ...forms, ...unshared }))('a step at a server with %s', (_form, entry) => {
+  it('pauses after a question that nobody answered, whatever the tool then returns', () =>
+    scenario(entry, async (office) => {
+      await office.post('bob', 'pid')
+      for (const tool of ['remove', 'removeAsTask'])
+        for (const input of [{ isWary: true }, { isCareless: true, afterMs: 250 }]) {
+          const run = await office.run('bob', tool, { file: 'a', ...input }, { idempotent: true })
+          expect(run).toMatchObject({ status: 'paused', steps: { s: { status: 'unknown', attempts: 1 } } })
+          expect(run.steps.s.error.message).toMatch(/got no confirmation; .*"questions: false"/)
+        }
+    }))
+})
+
+describe("a step on its user's own process", () => {
+  it('pauses if the server asks although it was told that nobody can answer', () =>
+    scenario({ isolation: 'auto' }, async (office) => {
+      const waiting = office.run('bob', 'wait', { ms: 5000 })
+      await office.cluster.time.sleep(3000)
+      for (const process of office.processes) void process.ask(question, { message: 'Sure?' })
+      expect((await waiting).status).toBe('paused')
+    }))
+
+  it("pauses if the user's own client is asked in its place, and declines", () =>
+    scenario(unshared['no flag'], async (office) => {
+      const ann = await office.connect('ann')
+      const waiting = ann.call('wait', { ms: 3000 })
+      const run = await office.run('ann', 'remove', { file: 'a', afterMs: 500 })
+      expect([run.status, await waiting, ann.texts(question)]).toEqual(['paused', 'waited', ['Delete a?']])
+    }))
+
+  const wait = (office: Office) => office.run('ann', 'wait', { ms: 3000 })
+  const during = async (office: Office, event: () => unknown) => {
+    await office.post('ann', 'pid')
+    const running = wait(office)
+    await office.cluster.time.sleep(1000)
+    await event()
+    return running
+  }
+  const askAll = (office: Office, method: string) => Promise.all(office.processes.map((each) => each.ask(method)))
+  const remove = async (office: Office, name: string, options = {}) =>
+    (await office.connect(name, options)).call('remove', { file: 'a' })
+  const plainUses: Record<string, [play: (office: Office) => Promise<{ status: string }>, keys?: object]> = {
+    'asks nothing': [wait],
+    'has "questions: false"': [(office) => office.run('ann', 'remove', { file: 'a' }), { questions: false }],
+    'asks despite "questions: false"': [(o) => during(o, () => askAll(o, question)), { questions: false }],
+    'asks for sampling': [(office) => during(office, () => askAll(office, 'sampling/createMessage'))],
+    'asks for roots': [(office) => during(office, () => askAll(office, 'roots/list'))],
+    'sends a ping': [(office) => during(office, () => askAll(office, 'ping'))],
+    'asks the same user, who accepts': [(office) => during(office, () => remove(office, 'ann', { answer: accept }))],
+    'asks another user, who declines': [(office) => during(office, () => remove(office, 'bob'))],
+    'has asked the same user before': [(office) => remove(office, 'ann').then(() => wait(office))],
+    'has asked an earlier run': [(o) => o.run('ann', 'remove', { file: 'a', isWary: true }).then(() => wait(o))],
+    'asks after the step has ended': [(office) => office.run('ann', 'removeLater', { file: 'a' })],
+  }
+  it.each(Object.entries(plainUses))('succeeds if the server %s', (_use, [play, keys]) =>
+    scenario({ ...unshared['no flag'], ...keys }, async (office) => {
+      expect((await play(office)).status).toBe('succeeded')
+    }),
+  )
+})
+
 describe('a shared server', () => {
   it('dismisses a question of a kind that the waiting client lacks', () =>
     scenario(stateless, async (office) => {

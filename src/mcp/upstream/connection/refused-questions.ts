@@ -10,27 +10,34 @@ import { hasReader } from './lost-state.ts'
 import { withNote } from './result-note.ts'
 
 /**
- * Why a question of a shared server got no answer. With `elicitation` and `sampling`, no running call came from a client
- * that can answer that kind. A question is `dismissed` if its user is not certain.
+ * Why a server's question got no answer. With `elicitation` and `sampling`, the call did not come from a client that can
+ * answer that kind. A question is `dismissed` if its user is not certain.
  */
 export type QuestionRefusal = 'dismissed' | 'elicitation' | 'sampling'
 
 const samplingAdvice = 'use a client that supports sampling, and give each user a process or connection with --stateful'
 
-/** A tool usually reports a dismissed question as a success, so a caller that reads no note must not get that result. */
+const confirmationAdvice = 'let its tools act without their confirmation, set "questions: false" in its entry'
+
+/** A tool often reports an unanswered question as a success, so a caller that reads no note must not get that result. */
 export function withRefusal(answer: Answer, call: Call, refusal: QuestionRefusal): Outcome {
   const asked = `server ${call.server} asked a question during this call`
-  if (refusal === 'elicitation')
-    return withFailureNote(
-      answer,
-      call,
-      `Note: ${asked}, which its caller cannot answer. To let its tools act without their confirmation, set "questions: false" in its entry.`,
-    )
+  if (refusal === 'elicitation') {
+    const wouldStepSucceed = call.context?.workflow !== undefined && answer.kind === 'result' && !isToolError(answer)
+    if (wouldStepSucceed)
+      return unknownAfter(
+        `${asked}, and got no confirmation; the tool may not have done its work; to ${confirmationAdvice}`,
+      )
+    return withFailureNote(answer, call, `Note: ${asked}, which its caller cannot answer. To ${confirmationAdvice}.`)
+  }
   if (refusal === 'sampling')
     return withFailureNote(answer, call, `Note: ${asked} for its caller's model; ${samplingAdvice}.`)
   const dismissed = `${asked}, and the question was dismissed, because it could have been another caller's`
   if (hasReader(call)) return noted(answer, call, `Note: ${dismissed}. If the call needed a confirmation, repeat it.`)
-  const message = `${dismissed}; the tool may not have done its work`
+  return unknownAfter(`${dismissed}; the tool may not have done its work`)
+}
+
+function unknownAfter(message: string): Outcome {
   return {
     kind: 'unknown',
     error: new OperatingError('outcome-unknown', message, { details: { limit: questionLimit } }),

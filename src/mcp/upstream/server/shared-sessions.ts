@@ -28,6 +28,7 @@ import type { Sending } from './connection-loop.ts'
 import type { LikelyClient } from './likely-client.ts'
 import type { Recipients, SharedQuestions } from './shared-questions.ts'
 import type { Sessions, SessionsOptions } from './single-session.ts'
+import { UnansweredQuestions } from './unanswered-questions.ts'
 
 /** How the messages that name no call are attributed. */
 export type Attribution = {
@@ -49,6 +50,8 @@ export class SharedSessions implements Sessions {
   readonly #options: SessionsOptions
   readonly #likely: LikelyClient | undefined
   readonly #questions: SharedQuestions | undefined
+  /** Undefined with `questions: false`, where a tool may act without its confirmation. */
+  readonly #unanswered: UnansweredQuestions | undefined
   readonly #levels = new SharedLevels()
   readonly #subscriptions: SharedSubscriptions
   /**
@@ -71,6 +74,7 @@ export class SharedSessions implements Sessions {
     this.#options = options
     this.#likely = likely
     this.#questions = questions
+    if (options.server.questions !== false) this.#unanswered = questions?.unanswered ?? new UnansweredQuestions()
     this.#subscriptions = new SharedSubscriptions(limits.subscriptionsMax)
     this.#elicitations = new ElicitationOwners({ clock, max: limits.taskOwnersMax, keptMs: limits.elicitationsKeptMs })
   }
@@ -116,11 +120,16 @@ export class SharedSessions implements Sessions {
 
   /** Sends a call during which the server may ask. If its question reaches no user, the outcome says why. */
   #sendExplained(call: Call, sending: Sending): Promise<Outcome> {
-    const questions = this.#questions
+    const unanswered = this.#unanswered
+    const isShared = this.#questions !== undefined
     const sent = this.#options.send(call, sending)
-    if (questions) return sent.then((outcome) => questions.explain(this.#connection, call, sending.listener, outcome))
-    if (this.#options.server.questions !== false) return sent
-    return sent.then((outcome) => (isAnswer(outcome) ? withCapabilityNote(outcome, call, { mayAsk: false }) : outcome))
+    if (unanswered !== undefined && !isShared && call.origin !== null) return sent
+    return sent.then((outcome) => {
+      const explained = unanswered?.explain(this.#connection, call, sending.listener, outcome)
+      if (explained) return explained
+      const mayAsk = unanswered !== undefined
+      return isAnswer(outcome) && (isShared || !mayAsk) ? withCapabilityNote(outcome, call, { mayAsk }) : outcome
+    })
   }
 
   /** Subscribes according to the session's record, unless local state is authoritative for the session. */
@@ -192,11 +201,17 @@ export class SharedSessions implements Sessions {
   }
 
   asked(connection: McpConnection, request: ServerRequest, on: InFlightCall | null): void {
-    const recipients =
-      this.#questions && isQuestion(request.method)
-        ? this.#questions.route(connection, request, on)
-        : { calls: on === null ? connection.callsInFlight() : [on], likely: this.#likely }
-    if (recipients !== null) this.#passOn(connection, request, on, recipients)
+    if (this.#questions && isQuestion(request.method)) {
+      const recipients = this.#questions.route(connection, request, on)
+      if (recipients !== null) this.#passOn(connection, request, on, recipients)
+      return
+    }
+    this.#passOn(connection, request, on, {
+      calls: on === null ? connection.callsInFlight() : [on],
+      likely: this.#likely,
+      onDeclined:
+        request.method === 'elicitation/create' ? this.#unanswered?.watch(connection, request, on) : undefined,
+    })
   }
 
   #passOn(connection: McpConnection, request: ServerRequest, on: InFlightCall | null, recipients: Recipients): void {
@@ -206,8 +221,10 @@ export class SharedSessions implements Sessions {
     const near = guess === undefined ? on?.party.origin?.session : (guess.session ?? recipients.session)
     const session = serverRequests.tasks.addressee(connection.requester, request, near)
     const client = session === undefined ? undefined : clients.find(session)
-    if (session === undefined || client === undefined) return connection.refuse(request)
-    if (session !== guess?.session && !clients.asks(client)) return connection.refuse(request)
+    if (session === undefined || client === undefined || (session !== guess?.session && !clients.asks(client))) {
+      recipients.onDeclined?.()
+      return connection.refuse(request)
+    }
     const call = session === near ? cause : null
     this.#elicitations.asked(request, session)
     serverRequests.ask(request, {
