@@ -50,6 +50,8 @@ export type CallOptions = {
   /** Called with the flow control handle of each message. */
   readonly flows?: (flow: Flow) => void
   readonly session?: SessionId
+  /** The name of the caller's key. */
+  readonly user?: string
   /** Runs the call with no caller attached. */
   readonly isLeft?: boolean
   readonly signal?: AbortSignal | undefined
@@ -157,6 +159,7 @@ export async function startUpstreams(
         method: options.method ?? 'tools/call',
         params: (options.params ?? toJsonText({ name: tool, arguments: input, ...meta })) as Call['params'],
         timeoutMs: options.timeoutMs ?? null,
+        ...(options.user && { context: { principal: { id: `key:${options.user}`, roles: ['client'] } } }),
         origin:
           options.session === undefined
             ? null

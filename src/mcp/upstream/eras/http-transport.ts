@@ -1,6 +1,6 @@
 import { ChurningMap } from '../../../std/churning-map.ts'
 import { isEndless } from '../../protocol/events.ts'
-import { SessionCookies } from '../http/http-cookies.ts'
+import { CallerCookies, SessionCookies } from '../http/http-cookies.ts'
 import type { ExchangeEnd, HttpExchange } from '../http/http-exchange.ts'
 import type { HttpServer, HttpServerOptions } from '../http/http-server.ts'
 import { isErrorFor } from '../http/http-session-loss.ts'
@@ -18,6 +18,7 @@ export class ModernHttpTransport implements RequestTransport {
   /** Answered requests whose stream is still open, with the function that cancels their deadline. */
   readonly #lingering = new Map<HttpExchange, () => void>()
   readonly #cookies = new SessionCookies()
+  readonly #callerCookies = new CallerCookies()
 
   constructor(options: HttpServerOptions, server: HttpServer, events: LinkEvents) {
     this.#options = options
@@ -28,8 +29,10 @@ export class ModernHttpTransport implements RequestTransport {
   request(id: number, message: RawMessage, call?: OutgoingCall): void {
     const headers = call?.modernHeaders ?? {}
     const pool = isEndless(headers['mcp-method']) ? 'streams' : 'calls'
+    const isShared = this.#options.sharing?.hasOneConnection !== false
+    const cookies = (isShared ? null : this.#callerCookies.of(call)) ?? this.#cookies
     const exchange = this.#server.exchange(
-      { method: 'POST', body: bodyOf(message), headers, call, pool, cookies: this.#cookies },
+      { method: 'POST', body: bodyOf(message), headers, call, pool, cookies },
       {
         accepted: () => undefined,
         message: (text) => this.#events.message(text, id),

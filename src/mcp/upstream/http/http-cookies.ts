@@ -1,11 +1,54 @@
 import type { CookieJar } from 'tough-cookie'
+import { callerKeys } from '../../../model/identity/caller.ts'
+import type { OutgoingCall } from '../connection/link.ts'
+
+/**
+ * A server without MCP sessions may keep a session in a cookie. If all users sent the same cookies on the connection
+ * that they share, one would read what the server keeps for another. So each credential has its own.
+ */
+export class CallerCookies {
+  /** By the key of the credential, least recently used first. */
+  readonly #jars = new Map<string, SessionCookies>()
+
+  /**
+   * Null for a request of the node itself, and without authentication. `greet` gets a new caller's first cookies from
+   * the server, and resolves with whether that has worked.
+   */
+  of(call: OutgoingCall | undefined, greet?: (cookies: SessionCookies) => Promise<boolean>): SessionCookies | null {
+    const key = call?.context?.principal ? callerKeys.process(call.context) : null
+    if (key === null) return null
+    let cookies = this.#jars.get(key)
+    if (cookies === undefined) {
+      cookies = new SessionCookies()
+      if (greet) cookies.fillWith(async (first) => void ((await greet(first)) || this.#jars.delete(key)))
+    }
+    this.#jars.delete(key)
+    this.#jars.set(key, cookies)
+    if (this.#jars.size > callersMax) this.#jars.delete(this.#jars.keys().next().value as string)
+    return cookies
+  }
+}
 
 /** The cookies of one upstream session, which load balancers use to keep it on one backend. */
 export class SessionCookies {
-  /** Set while the cookie library loads, after the first `Set-Cookie`. Requests wait for it. */
+  /** Set during `fillWith`, and while the cookie library loads after the first `Set-Cookie`. Requests wait for it. */
   loading: Promise<void> | null = null
   #jar: CookieJar | null = null
   #storedSinceTrim = 0
+
+  get isEmpty(): boolean {
+    return this.#jar === null && this.loading === null
+  }
+
+  /** Starts with the cookies that `fill` collects. */
+  fillWith(fill: (first: SessionCookies) => Promise<void>): void {
+    const first = new SessionCookies()
+    this.loading = fill(first).then(async () => {
+      await first.loading
+      this.#jar = first.#jar
+      this.loading = null
+    })
+  }
 
   store(url: string, header: string | readonly string[]): void {
     const jar = this.#jar
@@ -45,5 +88,6 @@ export class SessionCookies {
   }
 }
 
+const callersMax = 10_000
 const cookiesMax = 50
 const cookieLengthMax = 4096

@@ -14,7 +14,8 @@ import type { HttpServer, HttpServerOptions } from './http-server.ts'
 import { HttpNotifications } from './http-notifications.ts'
 import type { Link, LinkEnd, LinkEvents, LinkFailure, OutgoingCall } from '../connection/link.ts'
 import { notSent, cutShort, failedWithStatus, unknownOutcome, withoutResult } from '../connection/unanswered.ts'
-import { SessionCookies } from './http-cookies.ts'
+import { notificationText } from '../../protocol/json-rpc.ts'
+import { CallerCookies, SessionCookies } from './http-cookies.ts'
 import { firstValue } from './http-body.ts'
 import { confirmsLostSession, isErrorFor, suggestsLostSession, wasRejectedUnread } from './http-session-loss.ts'
 import { bodyOf, type RawMessage } from '../../../std/json/large-json.ts'
@@ -40,6 +41,11 @@ export class HttpLink implements Link {
   readonly #listenBackoff: Backoff
   readonly #notifications: HttpNotifications
   readonly #cookies = new SessionCookies()
+  readonly #callerCookies = new CallerCookies()
+  /** A cancellation must reach the backend that has its request. */
+  readonly #cookiesByRequest = new WeakMap<HttpRequest, SessionCookies>()
+  /** The `initialize` request that the server has answered. */
+  #initialize: string | Buffer | null = null
   #sessionId: string | null = null
   #protocolVersion: string | null = null
   #cancels = 0
@@ -74,9 +80,13 @@ export class HttpLink implements Link {
 
   request(id: number, text: RawMessage, call?: OutgoingCall): void {
     const { clock, limits } = this.#options
+    if (this.#protocolVersion === null) this.#initialize = bodyOf(text)
+    const cookies = this.#cookiesOf(call)
     const exchange = (after: string | null, events: ExchangeEvents): HttpExchange =>
       this.#exchange(
-        after === null ? { method: 'POST', body: bodyOf(text), call } : { method: 'GET', after, pool: 'calls', call },
+        after === null
+          ? { method: 'POST', body: bodyOf(text), call, cookies }
+          : { method: 'GET', after, pool: 'calls', call, cookies },
         events,
       )
     const request = new HttpRequest(
@@ -92,6 +102,7 @@ export class HttpLink implements Link {
       },
     )
     this.#requests.set(id, request)
+    if (cookies !== this.#cookies) this.#cookiesByRequest.set(request, cookies)
     request.start()
   }
 
@@ -126,7 +137,7 @@ export class HttpLink implements Link {
     this.#others.set(request, () => undefined)
     const cancel = async (): Promise<void> => {
       if (this.#isClosed) return
-      await this.#perform({ method: 'POST', body: cancelText })
+      await this.#perform({ method: 'POST', body: cancelText, cookies: this.#cookiesByRequest.get(request) })
       this.#cancels -= 1
       this.#others.delete(request)
       request.abort()
@@ -239,8 +250,25 @@ export class HttpLink implements Link {
     this.#after(Math.max(leastMs, requestedMs || this.#listenBackoff.next()), () => void this.listen())
   }
 
+  /** Under `auto`, all users share the link to a server without sessions, but not its cookies. */
+  #cookiesOf(call: OutgoingCall | undefined): SessionCookies {
+    const { sharing } = this.#options
+    if (this.hasSession || !sharing?.isInferred || sharing.isPersonal) return this.#cookies
+    const greet = this.#cookies.isEmpty ? undefined : (cookies: SessionCookies) => this.#repeatHandshake(cookies)
+    return this.#callerCookies.of(call, greet) ?? this.#cookies
+  }
+
+  /** A server that sets a cookie in the handshake may refuse a call without one. */
+  async #repeatHandshake(cookies: SessionCookies): Promise<boolean> {
+    const timeoutMs = this.#options.limits.handshakeTimeoutMs
+    const end = await this.#perform({ method: 'POST', body: this.#initialize ?? '', cookies, timeoutMs })
+    if (end?.kind !== 'done') return false
+    await this.#perform({ method: 'POST', body: notificationText('notifications/initialized'), cookies })
+    return true
+  }
+
   /** Sends a message that has no JSON-RPC response. Resolves with null on timeout or close. */
-  #perform(request: { method: 'POST' | 'DELETE'; body?: string; timeoutMs?: number }): Promise<ExchangeEnd | null> {
+  #perform(request: Message & { readonly timeoutMs?: number }): Promise<ExchangeEnd | null> {
     return new Promise((resolve) => {
       const settle = (end: ExchangeEnd | null): void => {
         timer.cancel()
@@ -265,14 +293,17 @@ export class HttpLink implements Link {
     })
   }
 
-  #exchange({ method, body, after, pool, call }: Message, events: ExchangeEvents): HttpExchange {
+  #exchange(
+    { method, body, after, pool, call, cookies = this.#cookies }: Message,
+    events: ExchangeEvents,
+  ): HttpExchange {
     const headers: Record<string, string> = {}
     // Event ids are UTF-8, but header strings are sent as one byte per character.
     if (after !== undefined) headers['last-event-id'] = Buffer.from(after).toString('latin1')
     if (this.#sessionId !== null) headers['mcp-session-id'] = this.#sessionId
     if (this.#protocolVersion !== null) headers['mcp-protocol-version'] = this.#protocolVersion
     return this.#server.exchange(
-      { method, body: body ?? null, headers, call, pool: pool ?? 'calls', cookies: this.#cookies },
+      { method, body: body ?? null, headers, call, pool: pool ?? 'calls', cookies },
       method === 'POST' ? this.#trackingSessionId(events) : events,
     )
   }
@@ -388,6 +419,7 @@ type Message = {
   readonly after?: string
   readonly pool?: 'calls' | 'streams'
   readonly call?: OutgoingCall | undefined
+  readonly cookies?: SessionCookies | undefined
 }
 
 function resumeFailure(end: ExchangeEnd): string {

@@ -35,6 +35,7 @@ import { StatusProbe } from '../../../net/http-client/status-probe.ts'
 import { differsBySlash, redirectTarget, type Redirect } from './http-redirect.ts'
 import type { TokenSource } from './token-source.ts'
 import type { Transit } from '../../../net/flow/transit.ts'
+import type { Sharing } from '../../../model/server/sharing.ts'
 import { quotaOwnerOf } from '../../../model/identity/caller.ts'
 import { describeStatus, withErrorStatus } from '../../../model/requested-wait.ts'
 import { eventStreamsMax } from '../../calls/event-streams.ts'
@@ -47,6 +48,8 @@ import { proxyAdviceForStatus } from '../../../net/http-client/proxy-advice.ts'
 export type HttpServerOptions = {
   readonly server: Pick<FixedDefinition, 'forwardHeaders' | 'identityHeaders'> & { readonly name: string }
   readonly latest: () => Pick<ConfiguredServer, 'isolatedMax'>
+  /** Without it, all requests of a link have the same cookies. */
+  readonly sharing?: Sharing | undefined
   readonly link: Extract<ConfiguredServer['link'], { kind: 'http' }>
   readonly mask: (text: string) => string
   readonly log: Log

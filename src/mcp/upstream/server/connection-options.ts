@@ -1,4 +1,5 @@
 /** Builds everything about a server's connections that holds credentials. */
+import { sharingOf } from '../../../model/server/sharing.ts'
 import { assert } from '../../../std/assert.ts'
 import type { LinkSource } from '../connection/link.ts'
 import type { HttpServerOptions } from '../http/http-server.ts'
@@ -50,7 +51,12 @@ export function connectionOptions(
     return withVolume(own, link, volume && (() => volume(owner)), start, programs)
   }
   const remote: ApiLinks = apiLinks ?? ((options) => programs.http(options))
-  const links = link.kind === 'stdio' ? linksOf() : link.kind === 'http' ? remote({ ...common, link }) : given
+  const links =
+    link.kind === 'stdio'
+      ? linksOf()
+      : link.kind === 'http'
+        ? remote({ ...common, link, sharing: sharingOf(server) })
+        : given
   assert(links !== undefined, 'an in-process server comes with its links')
   return { server, links, linksWith: linksOf, apiLinks, mask, tokens }
 }

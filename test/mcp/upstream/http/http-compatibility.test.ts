@@ -21,8 +21,8 @@ async function serve(quirk = () => false, host) {
   return { url: server.url, seen: (method) => requests.filter((each) => each.method === method) }
 }
 
-async function connect({ url }, { headers, limits, until = 'ready' } = {}) {
-  const test = await startUpstreams([httpServer('s', url, headers)], limits)
+async function connect({ url }, { headers, limits, until = 'ready', isolation = 'auto' } = {}) {
+  const test = await startUpstreams([{ ...httpServer('s', url, headers), isolation }], limits)
   onTestFinished(() => test.stop())
   const status = await waitFor(until, () => test.statuses.find((each) => each.status === until))
   return { ...test, status }
@@ -134,6 +134,46 @@ describe('redirects', () => {
     ['GET', 302, 'http://a.test/', 'http://a.test/b', true],
   ])('%s %i from %s to %s is followed: %s', (method, status, from, location, isFollowed) => {
     expect(redirectTarget(new URL(from), { method, status, location })?.href).toBe(isFollowed ? location : undefined)
+  })
+})
+
+describe('a server that keeps its sessions in a cookie', () => {
+  /** The number of the visitor that each of these users is taken for. The server sets a cookie in `setsIn`. */
+  async function visitors(users: string[], { setsIn, isModern = false, isolation = 'auto', refused = 0 }) {
+    let [count, handshakes] = [0, 0]
+    const server = await serve(({ id, method, req, res, isCall }) => {
+      if (method === 'initialize' && isModern)
+        return res.writeHead(200, json).end(response(id, { error: { code: -32_601, message: 'Method not found' } }))
+      if (method === 'initialize' && (handshakes += 1) === refused) return res.writeHead(503).end()
+      let visitor = req.headers.cookie?.replace('sid=', '')
+      if (visitor === undefined && method === setsIn) res.setHeader('set-cookie', `sid=${(visitor = String(++count))}`)
+      if (method === 'server/discover' && isModern)
+        answerResult(res, id, { supportedVersions: ['2026-07-28'], capabilities: { tools: {} } })
+      if (isCall) answerResult(res, id, { content: [], visitor })
+      return res.writableEnded
+    })
+    const test = await connect(server, { isolation })
+    const seen = []
+    for (const user of users) seen.push(resultOf(await test.call('s', 'x', {}, { user })).visitor)
+    return seen
+  }
+  const users = ['ada', 'bob', 'ada', 'bob']
+
+  it.each([
+    [{ setsIn: 'tools/call' }, ['1', '2', '1', '2']],
+    [{ setsIn: 'initialize' }, ['2', '3', '2', '3']],
+    [{ setsIn: 'tools/call', isModern: true }, ['1', '2', '1', '2']],
+    [{ setsIn: 'tools/call', isModern: true, isolation: 'session' }, ['1', '2', '1', '2']],
+  ])('gets other cookies from each user: %j', async (options, expected) => {
+    expect(await visitors(users, options)).toEqual(expected)
+  })
+
+  it("gets a user's handshake again if it has failed", async () => {
+    expect(await visitors(users, { setsIn: 'initialize', refused: 2 })).toEqual([undefined, '2', '3', '2'])
+  })
+
+  it('gets the same cookies from all users with "isolation: shared"', async () => {
+    expect(await visitors(users, { setsIn: 'tools/call', isolation: 'shared' })).toEqual(['1', '1', '1', '1'])
   })
 })
 
