@@ -162,7 +162,7 @@ export const serverSchema = z.strictObject({
   ),
   lostState: optionalText<LostStatePolicy>({
     about:
-      'whether the first call after a process was replaced fails, or runs and reports the lost state; fail if omitted',
+      'whether the first call after a lost process or session fails, or runs and reports the loss; fail if omitted, except for a URL under auto',
     ...oneOf(lostStatePolicies),
   }),
   affinity: optionalText<Affinity>({

@@ -8,6 +8,8 @@ import type { OperatingError } from './operating-error.ts'
 const encodings = {
   /** The server's process was replaced, and the caller's state is gone. */
   'state-lost': ['stateLost', true],
+  /** With `state-lost`: what is gone is the session of a URL, which may or may not have held anything. */
+  'session-lost': ['sessionLost', true],
   /** The call has used up its time in a queue. */
   'queue-timeout': ['limit', 'queue-wait'],
   'queue-full': ['limit', 'queue'],
@@ -35,7 +37,7 @@ export function hasReason({ details }: OperatingError, reason: DetailedReason): 
 
 /** Why a node has certainly not run a call. `replica-gone`: the replica has left the node, or is about to. */
 export type RefusalReason =
-  | Exclude<DetailedReason, 'state-lost'>
+  | Exclude<DetailedReason, 'state-lost' | 'session-lost'>
   | 'credential-required'
   | 'server-failed'
   | 'replica-gone'

@@ -98,12 +98,12 @@ export function subscriptionAffinity(
 /** The affinity of a call whose node is chosen in advance. `run` names the workflow run that it belongs to. */
 export function plannedAffinity(
   call: Pick<Call, 'server' | 'context'>,
-  route: Stickiness,
+  route: Stickiness & Pick<ServerRoute, 'followsRun'>,
   ports: Pick<AffinityPorts, 'principals' | 'view'> & { readonly run: Affinity | undefined },
 ): CallAffinity | null {
   if (route.affinity === 'principal' || hasOwnConnection(call, route, ports)) return principalAffinity(call, ports)
   const { run } = ports
-  if (route.affinity === 'none' || run === undefined) return null
+  if ((route.affinity === 'none' && !route.followsRun) || run === undefined) return null
   return { key: run.key, pin: run.pin, keepsState: true, isOnConnection: false, session: null, principal: null }
 }
 

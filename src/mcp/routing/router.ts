@@ -167,11 +167,17 @@ export class ServerRoute {
   get followsCredential(): boolean {
     const { policy } = this
     if (!policy.mayFollowCredential || !this.#hasWritingTools) return false
-    if (policy.isStdio) return true
-    const hasSessions = this.#options.view
-      .replicasOf(this.#server)
-      .some(({ isolation }) => isolatesEverySession(isolation))
-    return hasSessions && this.preference !== 'none'
+    return policy.isStdio || (this.#hasSessions && this.preference !== 'none')
+  }
+
+  /** Whether a run's steps stay on one replica of a URL. A personal server's replicas publish no handshake or tools. */
+  get followsRun(): boolean {
+    const { policy } = this
+    return policy.mayFollowRun && (policy.sharing.isPersonal || (this.#hasSessions && this.#hasWritingTools))
+  }
+
+  get #hasSessions(): boolean {
+    return this.#options.view.replicasOf(this.#server).some(({ isolation }) => isolatesEverySession(isolation))
   }
 
   get #hasWritingTools(): boolean {

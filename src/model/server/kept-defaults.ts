@@ -10,6 +10,7 @@ import {
   dependsOnAnswer,
   hasUserVolumesKey,
   isCommand,
+  lostSessionDefault,
   newServerDefaults,
   progressDefault,
   uploadKeysOf,
@@ -27,11 +28,12 @@ type Replacement = { readonly entry: Entry; readonly stored: Entry; readonly sta
  */
 export function withKeptDefaults({ entry: given, stored, state }: Replacement, facts: ClusterFacts): Entry {
   const entry = { ...given, ...(stored['timeoutMaxMs'] !== undefined && progressDefault(given)) }
-  return withCommandDefaults({ entry, stored, state }, facts)
+  if (isCommand(entry)) return withCommandDefaults({ entry, stored, state }, facts)
+  const hadNoDefault = !isCommand(stored) && stored['lostState'] !== 'notify'
+  return hadNoDefault ? entry : { ...entry, ...lostSessionDefault(entry, state) }
 }
 
 function withCommandDefaults({ entry, stored, state }: Replacement, facts: ClusterFacts): Entry {
-  if (!isCommand(entry)) return entry
   const offered = (to: Entry, answer: StateAnswer = 'unknown'): Entry => newServerDefaults(to, answer, facts).keys
   // The defaults that the stored entry would get but does not have.
   const declined = offered(stored)

@@ -2,7 +2,7 @@ import type { ApiSettings } from './http-api.ts'
 import type { Affinity, BalancingStrategy, ConfiguredServer, ToolPolicy } from './configured-server.ts'
 import type { ServerName } from '../ids.ts'
 import type { PolicyLookup, ServerPolicy } from './server-policy.ts'
-import { sharingOf, spreadsUsers, type Sharing } from './sharing.ts'
+import { reportsLostSessions, sharingOf, spreadsUsers, type Sharing } from './sharing.ts'
 
 /** The part of a server's policy that every call consults. */
 export type RoutingPolicy = Pick<
@@ -26,6 +26,8 @@ export type RoutingPolicy = Pick<
   readonly affinity: Affinity
   /** A user's calls without a session stay on one replica, if their credential has a connection with state there. */
   readonly mayFollowCredential: boolean
+  /** A run's steps stay on one replica, if the server has sessions. */
+  readonly mayFollowRun: boolean
   /** A new user's process starts on a node that has capacity for it. */
   readonly spreadsUsers: boolean
   /** One stdio process may take the calls of several principals. */
@@ -58,6 +60,7 @@ export const defaultRoutingPolicy: RoutingPolicy = {
   leaseMs: 0,
   affinity: 'none',
   mayFollowCredential: false,
+  mayFollowRun: false,
   spreadsUsers: false,
   sharesProcess: false,
   isStdio: false,
@@ -85,10 +88,8 @@ export function routingPolicyOf(server: ServerPolicy | ConfiguredServer): Routin
     isRescheduled: server.placement.replicas !== null,
     leaseMs: server.placement.exclusive ? server.placement.leaseMs : 0,
     affinity: effectiveAffinity(server),
-    mayFollowCredential:
-      sharingOf(server, 'sessions').separatesCredentials &&
-      (server.affinity ?? 'auto') === 'auto' &&
-      server.hasOwnBalancing !== true,
+    mayFollowCredential: sharingOf(server, 'sessions').separatesCredentials && leavesRoutingOpen(server),
+    mayFollowRun: mayFollowRun(server),
     spreadsUsers: spreadsUsers(server),
     isStdio,
     sharesProcess: isStdio && (sharing.isInferred || sharing.hasOneConnection) && !sharing.isPersonal,
@@ -96,6 +97,15 @@ export function routingPolicyOf(server: ServerPolicy | ConfiguredServer): Routin
     isolation: server.isolation,
     sharing,
   }
+}
+
+/** Each replica of a URL has sessions of its own, so a run whose steps are balanced would lose its session at once. */
+export function mayFollowRun(server: ServerPolicy | ConfiguredServer): boolean {
+  return reportsLostSessions(server) && (leavesRoutingOpen(server) || effectiveAffinity(server) !== 'none')
+}
+
+function leavesRoutingOpen({ affinity, hasOwnBalancing }: ServerPolicy | ConfiguredServer): boolean {
+  return (affinity ?? 'auto') === 'auto' && hasOwnBalancing !== true
 }
 
 /** A principal that has a process of its own stays with it. */

@@ -100,7 +100,7 @@ export function newServerDefaults(
 ): { keys: Entry; notes: string[]; hostNotes: string[] } {
   const keys: Record<string, unknown> = progressDefault(entry)
   const notes: string[] = []
-  if (!isCommand(entry)) return { keys, notes, hostNotes: [] }
+  if (!isCommand(entry)) return { keys: { ...keys, ...lostSessionDefault(entry, state) }, notes, hostNotes: [] }
   const offer = (key: string, value: unknown): void => {
     if (entry[key] === undefined) keys[key] = value
   }
@@ -174,6 +174,13 @@ export function withInstallKey<Given extends Entry>(entry: Given, install: boole
 
 export const defaultInstallNote =
   'has its dependencies installed once, for all nodes; to run uv on each node, use --no-install'
+
+/** Has the node report a lost session of an MCP server at a URL, unless the entry has made a choice of its own. */
+export function lostSessionDefault(entry: Entry, state: StateAnswer | undefined): { lostState?: 'notify' } {
+  const isUrl = !isCommand(entry) && !entry['api'] && !entry['endpoints']
+  const isOpen = entry['lostState'] === undefined && (entry['isolation'] ?? 'auto') === 'auto'
+  return isUrl && isOpen && state !== 'stateless' ? { lostState: 'notify' } : {}
+}
 
 /** Writing the key, even with its default, has the node ask a long tool for progress. */
 export function progressDefault({ timeoutMaxMs }: Entry): { timeoutMaxMs?: number } {

@@ -197,6 +197,15 @@ export function spreadsUsers(server: Pick<ConfiguredServer, 'isolation' | 'place
   return placement.users === 'spread' && isolation === 'principal' && !placement.exclusive && !hasSharedVolume(server)
 }
 
+/**
+ * Nearly every HTTP server issues sessions, but few keep anything in them. So under `auto`, a URL's lost session is
+ * reported only if its entry has `lostState`.
+ */
+export function reportsLostSessions(server: Entry & Pick<ConfiguredServer, 'lostState'>): boolean {
+  const { transport, isInferred } = sharingOf(server)
+  return transport === 'http' && isInferred && Boolean(server.lostState)
+}
+
 /** An MCP server outside the node. An HTTP API never asks, and a server inside the node knows each call's client. */
 export function isExternal(entry: Entry): boolean {
   return transportOf(entry) !== 'in-process' && !entry.api

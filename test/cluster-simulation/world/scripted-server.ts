@@ -191,12 +191,18 @@ export class ScriptedProcess implements Link {
     })
   }
 
-  end(reason: string): void {
+  /** The server at a URL no longer knows the session. */
+  forgetSession(): void {
+    this.end('lost the session', 'session-lost')
+    this.exit(0)
+  }
+
+  end(reason: string, kind: 'dead' | 'session-lost' = 'dead'): void {
     if (this.#hasEnded) return
     this.#hasEnded = true
     for (const id of this.#unsent.keys()) this.#events.failed(id, notSent(this.server, reason))
     this.#unsent.clear()
-    this.#events.ended({ kind: 'dead', reason })
+    this.#events.ended({ kind, reason })
   }
 
   request(id: number, message, call?): void {

@@ -9,7 +9,6 @@ import {
   hostsNamedBy,
   isCommand,
   leavesInstallOpen,
-  progressDefault,
   suitsDefaultInstall,
   userVolumeKeys,
   type StateAnswer,
@@ -37,10 +36,10 @@ export async function addWithDefaults(
 ): Promise<Omit<View<typeof serverAdd.output>, 'hostNotes'>> {
   const { client, name, options } = invocation
   const flagged = answerOf(options)
-  if (flagged !== null && !isCommand(entry))
-    throw new OperatingError('bad-request', `--${flagged} is for a command; for a URL, use --set isolation=...`)
+  if (flagged === 'stateful' && !isCommand(entry))
+    throw new OperatingError('bad-request', '--stateful is for a command; for a URL, use --set isolation=...')
   if (!isCommand(entry)) {
-    const added = await client.call(serverAdd, { ...entry, ...progressDefault(entry), name })
+    const added = await client.call(serverAdd, { ...entry, name, state: flagged ?? 'unknown' })
     return { ...added, defaults: [] }
   }
   if (flagged !== null && entry['isolation'] !== undefined)

@@ -1,5 +1,10 @@
 import { commandOf } from '../../../config/server-entry.ts'
-import { leavesStateOpen, newServerDefaults, type ClusterFacts } from '../../../model/server/server-defaults.ts'
+import {
+  leavesStateOpen,
+  lostSessionDefault,
+  newServerDefaults,
+  type ClusterFacts,
+} from '../../../model/server/server-defaults.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
 import type { OperationContext, View } from '../../../operations/operation.ts'
@@ -88,10 +93,10 @@ export function handleServerChanges(
     const given = { ...entry, ...commandOf(entry) }
     const answer = state ?? (context.via === 'mcp' || leavesStateOpen(given) ? 'unknown' : undefined)
     const {
-      keys = {},
+      keys,
       notes = [],
       hostNotes = [],
-    } = answer === undefined ? {} : newServerDefaults(given, answer, facts())
+    } = answer === undefined ? { keys: lostSessionDefault(given, state) } : newServerDefaults(given, answer, facts())
     const warnings = await changes.add(name, { ...entry, ...keys }, context)
     // An agent's next step is to call the new tools.
     if (context.via === 'mcp') await until(() => hasSettled(queries.view(name)), startWaitMs, context)

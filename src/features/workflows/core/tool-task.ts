@@ -282,6 +282,10 @@ function recordError(draft: Draft, ref: ToolRef, outcome: OutcomeOf<'error'>): v
   const { error } = outcome
   const effect = effectOfAttempt(ref, outcome)
   if (error.code === 'too-large') return draft.fail(ref, error, { isUnrepeatable: true })
+  // Only a person knows whether the session held anything that the run needs. A rollback goes on without it.
+  if (outcome.isSessionLost && !ref.isCompensation)
+    return action.onUnknown === 'pause' ? draft.update(ref, { status: 'unknown', error }) : draft.fail(ref, error)
+  if (outcome.isSessionLost) return retryOrFail(draft, ref, error, Math.max(2, action.retry.maxAttempts ?? 1))
   // The step is undone, and nothing reads the result of a compensation.
   if (ref.isCompensation && effect === 'certain') return draft.finish(ref, 'succeeded')
   if (effect !== 'none' && !mayRepeat(draft, ref)) return draft.fail(ref, error, { isUnrepeatable: true })

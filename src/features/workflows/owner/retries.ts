@@ -22,7 +22,7 @@ import {
 } from '../state/records.ts'
 import { repeatsOf, unlessRefused } from '../views/repeats.ts'
 import type { RunServices } from './owned-run.ts'
-import { sharingOf } from '../../../model/server/sharing.ts'
+import { reportsLostSessions, sharingOf } from '../../../model/server/sharing.ts'
 
 type Services = Pick<RunServices, 'definitions' | 'tables' | 'options'>
 type FoundRun = { readonly spec: RunSpec; readonly run: Run }
@@ -138,7 +138,7 @@ export function endedSessionOf(services: Services, parent: RunSpec, child: strin
 export function toleratesLostState(services: Services, { server = '', child }: Task): boolean {
   if (child === undefined) {
     const policy = services.options.tools.statePolicyOf(server)
-    return policy?.lostState === 'notify' && !sharingOf(policy).keepsSessionState
+    return policy?.lostState === 'notify' && !sharingOf(policy).keepsSessionState && !reportsLostSessions(policy)
   }
   const tasks = [...tasksOf(services.tables, child).values()]
   const lost = tasks.filter((task) => !isGroup(task) && task.error !== undefined && isLostState(task.error))

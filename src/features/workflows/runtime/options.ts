@@ -48,7 +48,7 @@ export type RuntimeOptions = {
     request: TurnRequest,
     attempt: Pick<ToolCall, 'context' | 'timeoutMs'> & { readonly cancelled: AbortSignal },
   ) => Promise<TurnReply>
-  /** Ends this node's processes of a finished run with `ownSession`. */
+  /** Ends this node's processes of a finished run with `ownSession`, and the records of any run's sessions at URLs. */
   readonly endSession: (spec: RunSpec) => void
   /** Whether a policy holds the task's call for a decision. */
   readonly awaitsApproval?: (run: string, task: string) => boolean

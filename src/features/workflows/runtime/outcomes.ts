@@ -2,6 +2,7 @@
  * The call pipeline reports how a call has ended. The workflow engine needs to know what to do next: whether the call
  * may have run, whether another try can help, and how long to wait. This file translates the one into the other.
  */
+import { hasReason } from '../../../model/failure-reason.ts'
 import { isLostStateRefusal } from '../../../mcp/calls/verdict.ts'
 import type { Outcome } from '../../../mcp/calls/call.ts'
 import { parseObject } from '../../../mcp/protocol/json-rpc.ts'
@@ -146,8 +147,11 @@ export async function toAttemptOutcome(
       return notSent(outcome.error)
     case 'unknown': {
       const { code, message, details } = outcome.error
-      // Nothing ran, so no operator has to decide. But the step must not go on as if its state were there.
-      if (isLostStateRefusal(outcome)) return { kind: 'error', error: failure('server-error', message), ms }
+      // Nothing ran, but the step must not go on as if its state were there.
+      if (isLostStateRefusal(outcome)) {
+        const isSessionLost = hasReason(outcome.error, 'session-lost')
+        return { kind: 'error', error: failure('server-error', message), ms, ...(isSessionLost && { isSessionLost }) }
+      }
       const limit = details?.['limit']
       return { kind: 'unknown', error: failure(code, message), ms, ...(typeof limit === 'string' && { limit }) }
     }

@@ -185,7 +185,8 @@ export class WorkflowRuntime implements RunServices {
     if (run !== undefined) this.#assignments.observe(run)
     if (run !== undefined) this.probation.observe(id, run)
     const ended = run !== undefined && isFinished(run) ? this.tables.specs.get(id) : undefined
-    if (ended?.hasOwnSession) this.options.endSession(ended)
+    // The retry of a failed run must still learn that a URL has lost its session.
+    if (ended && (ended.hasOwnSession || run?.progress.status !== 'failed')) this.options.endSession(ended)
     const isMine = run !== undefined && !isFinished(run) && isSameIncarnation(run.owner, this.options.self)
     const owned = this.#owned.get(id)
     if (isMine && owned?.epoch === run.epoch) return owned.wake()

@@ -16,7 +16,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { hasReason, detailsFor } from '../../../model/failure-reason.ts'
 import type { FixedDefinition } from '../../../model/server/server-keys.ts'
 import { hasUserVolumes } from '../../../model/server/volume.ts'
-import { sharingOf } from '../../../model/server/sharing.ts'
+import { reportsLostSessions, sharingOf } from '../../../model/server/sharing.ts'
 import { jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
 import { isOfTask } from '../../calls/affinity.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
@@ -119,6 +119,11 @@ export function callerBinding(
   }
 }
 
+/** For a call that leaves no state: it is told of a loss, but gives its client nothing to lose. */
+export function asReader(binding: LostStateTracker): LostStateTracker {
+  return { ...binding, follow: (process) => binding.isBroken(process) && binding.follow(process) }
+}
+
 /**
  * A receipt confirms that a client has read a lost-state notification. Its key is the same on the receiving and on the
  * executing node, and for all requests of one exchange.
@@ -174,10 +179,13 @@ export function noteOnFiles(server: FixedDefinition, binding: LostStateTracker, 
 }
 
 /** The lost-state notification. It is `unknown` because no client or node retries that kind by itself. */
-export function lostState(server: string, files: string): Outcome {
-  const what = `${lostStatePhrase} when its process or node stopped`
-  const message = `server ${server} ${what}; this call was not sent, and the next call starts with fresh state`
-  return withLoss(files === '' ? message : `${message}. ${files}`, false)
+export function lostState(server: ConfiguredServer, files: string): Outcome {
+  const isSessionLost = reportsLostSessions(server)
+  const what = `${lostStatePhrase} when its ${isSessionLost ? 'session ended' : 'process or node stopped'}`
+  const message = `server ${server.name} ${what}; this call was not sent, and the next call starts with fresh state`
+  if (!isSessionLost) return withLoss(files === '' ? message : `${message}. ${files}`, false)
+  const advice = 'if the server keeps nothing in its sessions, remove "lostState" from its entry'
+  return withLoss(`${message}; ${advice}`, false, detailsFor('session-lost'))
 }
 
 /**
@@ -196,8 +204,14 @@ export function trustsReadOnlyHints({ lostState: policy }: ConfiguredServer, cal
   return !policy || (policy === 'notify' && !hasReader(call))
 }
 
-export function withLostStateNote(result: JsonText, call: Call, files: string): { result: JsonText; isTold: boolean } {
-  const text = `Note: server ${call.server} was restarted before this call. The call ran, but what the server remembered from your earlier calls may be gone.`
+export function withLostStateNote(
+  result: JsonText,
+  call: Call,
+  server: ConfiguredServer,
+  files: string,
+): { result: JsonText; isTold: boolean } {
+  const event = reportsLostSessions(server) ? 'lost its session' : 'was restarted'
+  const text = `Note: server ${call.server} ${event} before this call. The call ran, but what the server remembered from your earlier calls may be gone.`
   return withNote(result, call, { member: lostStateMember, text: `${text} ${files}`.trimEnd() })
 }
 
@@ -206,8 +220,9 @@ export function lostDuring({ message }: OperatingError): Outcome {
   return withLoss(`${message}; the server ${lostStatePhrase}, and the next call starts with fresh state`, true)
 }
 
-function withLoss(message: string, wasSent: boolean): Outcome {
-  const error = new OperatingError('outcome-unknown', message, { details: { ...detailsFor('state-lost'), wasSent } })
+function withLoss(message: string, wasSent: boolean, more: object = {}): Outcome {
+  const details = { ...detailsFor('state-lost'), wasSent, ...more }
+  const error = new OperatingError('outcome-unknown', message, { details })
   return { kind: 'unknown', error }
 }
 

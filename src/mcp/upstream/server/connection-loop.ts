@@ -102,6 +102,8 @@ class Attempt {
   start: Start | null = null
   /** Delays it until the wait that the server asked for is over. */
   delay: Timer | null = null
+  /** The next ping that keeps a URL's session from expiring. */
+  keepAlive: Timer | null = null
   startedAt: number | null = null
   isReady = false
   /** Whether a call has had a result, and so may have left state. */
@@ -221,7 +223,7 @@ export class ConnectionLoop {
         const notifies = mustReportLostState && settings.lostState === 'notify' && hasReader(call)
         if (mustReportLostState && !notifies && (isRefused(call, attempt) || wasBroken)) {
           this.#whenRead(call, listener, () => bound.told(process))
-          return lostState(server.name, noteOnFiles(server, bound, connection))
+          return lostState(settings, noteOnFiles(server, bound, connection))
         }
         const time = callTime(call, settings, deadline - clock.monotonic())
         const party = { origin: call.origin, method: call.method, params: call.params, listener }
@@ -233,7 +235,12 @@ export class ConnectionLoop {
         if (outcome.kind === 'result') {
           attempt.hasAnswered = true
           if (!notifies) return outcome
-          const { result, isTold } = withLostStateNote(outcome.result, call, noteOnFiles(server, bound, connection))
+          const { result, isTold } = withLostStateNote(
+            outcome.result,
+            call,
+            settings,
+            noteOnFiles(server, bound, connection),
+          )
           // If the note could only go into `_meta`, the client has not seen it, so it must be told again later.
           this.#whenRead(call, listener, () => isTold && bound.told(process))
           return { kind: 'result', result }
@@ -378,9 +385,20 @@ export class ConnectionLoop {
     connection.ready()
     this.#handle({ kind: 'connected' })
     attempt.monitor = health && new HealthMonitor({ ...this.#options, ...health, connection })
+    if (server.link.kind === 'http' && connection.hasSession) this.#keepAlive(attempt, connection)
     announce()
     attempt.opened.resolve(null)
     if (attempt.start !== null) pool.startTurns.end(attempt.start, true)
+  }
+
+  /** Servers forget an idle session, often within minutes, whereas a run may wait for an approval for hours. */
+  #keepAlive(attempt: Attempt, connection: McpConnection): void {
+    const { clock, latest, ping } = this.#options
+    attempt.keepAlive = clock.after(keepAliveMs, () => {
+      this.#keepAlive(attempt, connection)
+      const method = ping.isSupported === false ? 'tools/list' : 'ping'
+      if (latest().lostState) void connection.probe(method, keepAliveMs, new AbortController().signal)
+    })
   }
 
   #failure(attempt: Attempt, said?: JsonText): OperatingError {
@@ -433,6 +451,7 @@ export class ConnectionLoop {
     attempt.reason = reason
     attempt.monitor?.stop()
     attempt.delay?.cancel()
+    attempt.keepAlive?.cancel()
     this.#attempt = null
     if (isReady) this.#process = null
     if (attempt.start !== null) this.#options.pool.startTurns.end(attempt.start, false)
@@ -446,6 +465,8 @@ export class ConnectionLoop {
     else void connection.close()
   }
 }
+
+const keepAliveMs = 120_000
 
 /** A remote server that is down, or refuses the caller or its revision, would not accept a first connection either. */
 const otherCauses = /is unreachable|was stopped|MCP revision|HTTP status (?:40[1347]|429|50[24])/

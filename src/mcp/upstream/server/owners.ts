@@ -98,7 +98,7 @@ function sessionlessKeyOf({ keepsSessionState }: Sharing, context: RequestContex
   return workflow?.hasOwnSession ? runOwnerKey(context, workflow.run) : callerKeyOf(context)
 }
 
-/** The owner of the processes of a run with `ownSession`. */
+/** The owner of the processes of a run with `ownSession`. It also names the record of any run's session at a URL. */
 export function runOwnerKey(context: RequestContext | undefined, run: string): string {
   return `${callerKeyOf(context)}+run-${run}`
 }

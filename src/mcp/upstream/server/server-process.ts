@@ -274,7 +274,9 @@ export class ServerProcess extends PooledProcess {
   #send(call: Call, { listener, cancelled }: Sending): Promise<Outcome> {
     const { host, loop } = this
     const bindingOf = (): LostStateTracker | undefined =>
-      this.owner.kind === 'caller' ? host.bindingOf(this.#bindingKey, call) : this.#binding
+      this.owner.kind === 'caller'
+        ? host.bindingOf(this.#bindingKey, call)
+        : (this.#binding ?? host.sessionBindingOf(call))
     this.wasCalled = true
     this.#mayHaveState ||= dependsOnState(call)
     this.#isWritten ||= dependsOnState(call) && host.mayWrite(call)

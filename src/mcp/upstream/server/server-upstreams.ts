@@ -10,9 +10,9 @@ import type { ToolPolicy } from '../../../model/server/configured-server.ts'
 import type { NodeId, SessionId } from '../../../model/ids.ts'
 import type { Offer } from '../../../model/server/offer.ts'
 import { asksOnOneConnection, listsForAnsweringClients } from '../../../model/server/questions.ts'
-import { isIsolated, isolatesAnySession } from '../../../model/server/sharing.ts'
+import { isIsolated, isolatesAnySession, reportsLostSessions } from '../../../model/server/sharing.ts'
 import { OperatingError, operatingErrorOf } from '../../../model/operating-error.ts'
-import { effectiveAffinity } from '../../../model/server/routing-policy.ts'
+import { effectiveAffinity, mayFollowRun } from '../../../model/server/routing-policy.ts'
 import { hasUserVolumes } from '../../../model/server/volume.ts'
 import type { Pool, Quota } from '../../../process/pool.ts'
 import { asJsonText, jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
@@ -24,6 +24,7 @@ import { isSubscribed, type Clients } from '../connection/clients.ts'
 import type { LinkSource } from '../connection/link.ts'
 import {
   callerBinding,
+  asReader,
   clientKeyOf,
   dependsOnState,
   sessionKeyOf,
@@ -48,7 +49,17 @@ import type { EndpointState } from './endpoint-set.ts'
 import { FailedStarts, whereToLook } from './failed-starts.ts'
 import type { PendingCall } from './health-monitor.ts'
 import { MainConnection } from './main-connection.ts'
-import { callerOwner, claimOf, ownerKeyOf, ownerOfCall, quotaOf, sessionOwner, type OwnerFacts } from './owners.ts'
+import {
+  callerKeyOf,
+  callerOwner,
+  claimOf,
+  runOwnerKey,
+  ownerKeyOf,
+  ownerOfCall,
+  quotaOf,
+  sessionOwner,
+  type OwnerFacts,
+} from './owners.ts'
 import { isPassive, passiveAnswer } from './passive-calls.ts'
 import type { ClientNotification, ProcessTable } from './process-table.ts'
 import type { ServerProcess } from './server-process.ts'
@@ -309,7 +320,7 @@ export class ServerUpstreams implements Connections {
     const owner = ownerOfCall(this.#owners, sharing, call, client instanceof OperatingError ? null : client)
     if (owner === null) {
       assert(this.main !== undefined, "an account's calls all have an owner")
-      return this.main.sessions.call(call, sending)
+      return this.main.sessions.call(call, { ...sending, binding: this.sessionBindingOf(call) })
     }
     // A session's record does not name its credential, so its subscriptions are restored on the main connection.
     if (owner.kind === 'credential' && origin !== null) this.main?.sessions.release(origin.session)
@@ -351,11 +362,12 @@ export class ServerUpstreams implements Connections {
 
   /**
    * Whether the connection may hold state whose loss must be reported. Nearly every HTTP server issues sessions, but
-   * few keep anything in them, so there it needs a configured `isolation`. A process may keep anything, unless all its
-   * tools are read-only and `trustsHints` is set.
+   * few keep anything in them, so there it needs a configured `isolation` or `lostState`. A process may keep anything,
+   * unless all its tools are read-only and `trustsHints` is set.
    */
   readonly keepsState = ({ hasSession }: McpConnection, trustsHints = !this.options.latest().lostState): boolean => {
     const { transport, isInferred } = this.listings.sharing
+    if (reportsLostSessions(this.options.latest())) return hasSession
     if (transport !== 'stdio') return !isInferred && (hasSession || transport === 'in-process')
     return !trustsHints || this.#isOfSessions || this.#writingTools.size > 0
   }
@@ -378,6 +390,24 @@ export class ServerUpstreams implements Connections {
     const isRecorded =
       processes.has(server.name, owner) || this.mayWrite(call) || (!trustsHints && this.#isUnmarkedTool(call))
     return isRecorded ? callerBinding(processes, use, (each) => this.keepsState(each, trustsHints)) : undefined
+  }
+
+  /**
+   * The binding of a workflow step or an HTTP API call to a URL under `auto`. Such a caller has no connection of its own,
+   * and is told of a lost session only after it has written through it.
+   */
+  sessionBindingOf(call: Call): LostStateTracker | undefined {
+    const { processes, server, latest } = this.options
+    const { context, origin, client } = call
+    if (!reportsLostSessions(latest()) || !processes || origin !== null || client || !dependsOnState(call))
+      return undefined
+    const run = context?.workflow?.run
+    // Where calls are balanced, every call may find another session. Only a call with an affinity awaits a receipt.
+    const staysOnNode = run === undefined ? call.awaitsReceipt : mayFollowRun(latest())
+    if (!staysOnNode) return undefined
+    const owner = run === undefined ? callerKeyOf(context) : runOwnerKey(context, run)
+    const binding = callerBinding(processes, { server: server.name, owner, client: clientKeyOf(call) }, this.keepsState)
+    return this.#writingTools.has(toolNameOf(call) ?? '') ? binding : asReader(binding)
   }
 
   /** A tool that the operator has not marked as read-only. */
