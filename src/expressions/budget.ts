@@ -23,6 +23,8 @@ export type Host = {
   readonly signalUrl?: (step: string) => string
   /** Returns the text that an error may show for an excerpt of a value. If absent or null, errors show only types. */
   readonly reveal?: (excerpt: string) => string | null
+  /** A null that is inserted into a text is an error, instead of the word "null". */
+  readonly refusesNull?: boolean | undefined
 }
 
 /** The work that one or several expressions may still do. */

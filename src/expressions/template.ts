@@ -39,13 +39,28 @@ export function compileValue(value: unknown, path: Path, compiler: TemplateCompi
 
 function compileString(text: string, compiler: TemplateCompiler): Render {
   const isInText = isInterpolated(text)
-  const parts = splitTemplate(text).map((part, index) => (index % 2 === 0 ? part : compiler.expression(part, isInText)))
+  const parts = splitTemplate(text).map((part, index) =>
+    index % 2 === 0 ? part : { source: part, expression: compiler.expression(part, isInText) },
+  )
   const first = parts.find((part) => typeof part !== 'string')
   if (first === undefined) return () => text
-  if (!isInText) return (...scope) => first.evaluate(...scope)
+  if (!isInText) return (...scope) => first.expression.evaluate(...scope)
   return (given, budget) =>
     joinText(
       budget,
-      parts.map((part) => (typeof part === 'string' ? part : textOf(budget, part.evaluate(given, budget)))),
+      parts.map((part) => {
+        if (typeof part === 'string') return part
+        const value = part.expression.evaluate(given, budget)
+        if (value === null && budget.host.refusesNull) throw nullInText(part.source)
+        return textOf(budget, value)
+      }),
     )
+}
+
+/** The error for an expression whose null would become the word "null". It shows the expression with a default. */
+export function nullInText(source: string, cause = `${source.trim()} is null`): ValueError {
+  const value = /^[\w.?[\]"'-]+$/.test(source.trim()) ? source.trim() : `(${source.trim()})`
+  return new ValueError(
+    `the text would contain "null", because ${cause}; give a default, as in \${{ ${value} == null ? "none" : ${value} }}`,
+  )
 }

@@ -100,6 +100,10 @@ export function textOf(budget: CostBudget, value: unknown): string {
   if (typeof value === 'string') return value
   const json = toJson(value, budget)
   budget.charge(1)
+  if (json === null && budget.host.refusesNull)
+    throw new ValueError(
+      'the text would contain "null"; leave that value out, or give it a default, as in x == null ? "" : x',
+    )
   if (typeof json === 'string' || typeof json === 'number' || typeof json === 'boolean') return String(json)
   const text = toText(json)
   budget.charge(4 + text.length / 8)

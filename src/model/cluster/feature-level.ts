@@ -126,6 +126,8 @@ export const levelOf = {
   parallelInstalls: 14,
   /** `audit.arguments` can be stored in the cluster. */
   storedAuditArguments: 14,
+  /** A version of a workflow records that a null in a text is an error. */
+  nullInText: 14,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -32,5 +32,5 @@ it("stops as early in a body for the library's server", () => {
 
 it('stops as early in the delivery of a webhook', () => {
   const request = { body: Buffer.from(`${list(3_000_000)}broken`), headers: {} }
-  expect(() => eventOf({}, { scheme: {}, request }, 0)).toThrow('exceeds the limit of 1000000 values')
+  expect(() => eventOf({}, { scheme: {}, request }, {})).toThrow('exceeds the limit of 1000000 values')
 })

@@ -30,7 +30,7 @@ export function evaluate(draft: Draft, template: Template, ref: TaskRef | null, 
     steps.set(name, stepVariable(draft, path, path === ref?.path ? ref.item : null))
   }
   variables.steps = steps
-  const budget = new CostBudget(costMax, hostFor(draft, ref))
+  const budget = new CostBudget(costMax, { ...hostFor(draft, ref), refusesNull: draft.spec.refusesNull })
   try {
     const value = template.render(variables, budget)
     withinBudget(() => checkValue(value))

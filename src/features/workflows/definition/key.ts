@@ -27,8 +27,11 @@ export function evaluateKey(
   { key, insertions }: KeyTemplates,
   evaluate: (template: Template) => unknown,
 ): { value: unknown; isValid: boolean } {
+  // The parts come first, because the error for a null in a text advises a default, which a key must not have.
+  const parts = insertions && evaluate(insertions)
+  if (parts !== null && isEmpty(parts)) return { value: parts, isValid: false }
   const value = evaluate(key)
-  return { value, isValid: typeof value !== 'boolean' && !isEmpty(insertions === null ? value : evaluate(insertions)) }
+  return { value, isValid: typeof value !== 'boolean' && !isEmpty(value) }
 }
 
 function isEmpty(key: unknown): boolean {

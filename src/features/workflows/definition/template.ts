@@ -1,7 +1,7 @@
 /** JSON values with `${{ }}` expressions. Only the definition is scanned, so text in inputs and results stays text. */
-import { CostBudget, ValueError } from '../../../expressions/budget.ts'
+import { CostBudget } from '../../../expressions/budget.ts'
 import type { Variables } from '../../../expressions/expression.ts'
-import { compileValue } from '../../../expressions/template.ts'
+import { compileValue, nullInText } from '../../../expressions/template.ts'
 import { limits } from '../base/limits.ts'
 import { parseExpression, type Expression } from './expression.ts'
 import { noteNeed, type LevelNeeds } from './level-needs.ts'
@@ -52,7 +52,7 @@ export function compileTemplate(root: unknown, rootPath: Path, checks: TemplateC
 const readsResult = /\.\??(?:output|text|result)\b/
 const withoutResult = new Set(['skipped', 'failed', 'cancelled', 'pending'])
 
-/** In a text, the missing result of a step would become the word "null". */
+/** In a text, the missing result of a step would become the word "null". Even a version without `refusesNull` refuses that. */
 function refusingNoResult(expression: Expression, source: string): Pick<Expression, 'evaluate'> {
   return {
     evaluate(given, budget) {
@@ -62,10 +62,7 @@ function refusingNoResult(expression: Expression, source: string): Pick<Expressi
         (given['steps'] as ReadonlyMap<string, { status: string }> | undefined)?.get(name)?.status ?? ''
       const step = [...expression.steps].find((name) => withoutResult.has(statusOf(name)))
       if (step === undefined) return value
-      const status = statusOf(step)
-      throw new ValueError(
-        `the text would contain "null", because the status of step "${step}" is ${status}; give a default, as in \${{ ${source} == null ? "none" : ${source} }}`,
-      )
+      throw nullInText(source, `the status of step "${step}" is ${statusOf(step)}`)
     },
   }
 }

@@ -1,7 +1,8 @@
 /** Compiled forms of the stored definitions, and the specs of new runs. */
 import { hashOf } from '../../../blobs/keys.ts'
-import { ValueError } from '../../../expressions/budget.ts'
+import { CostBudget, costMax, ValueError, type Host } from '../../../expressions/budget.ts'
 import { toText } from '../../../expressions/value.ts'
+import { levelOf } from '../../../model/cluster/feature-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { assert } from '../../../std/assert.ts'
 import { applyRequirements, compileWorkflow, type CompiledWorkflow } from '../definition/compile.ts'
@@ -23,7 +24,7 @@ const charactersPerToken = 8
 export type PreparedRun = { readonly spec: Omit<RunSpec, 'inputs' | 'context'>; readonly inputs: unknown }
 
 type Runnable = {
-  readonly workflow: Pick<Workflow, 'name' | 'version' | 'digest'>
+  readonly workflow: Pick<Workflow, 'name' | 'version' | 'digest' | 'refusesNull'>
   readonly requirements: Requirements
   readonly compiled: CompiledWorkflow
 }
@@ -56,6 +57,11 @@ export class Definitions {
 
   requirementsOf({ tools }: CompiledWorkflow): Requirements {
     return requirementsAmong(tools, (tool) => this.#options.tools.requires(tool))
+  }
+
+  /** The rules that a definition gets if it is stored now. They stay with that version. */
+  get rulesOfNewVersion(): Pick<Workflow, 'refusesNull'> {
+    return this.#options.state.featureLevel >= levelOf.nullInText ? { refusesNull: true } : {}
   }
 
   /** The definition as a run would get it now. */
@@ -91,13 +97,13 @@ export class Definitions {
 
   /** `prepareRun` for a definition that is not stored. `text` is its JSON. */
   prepareOneOff(name: string, given: unknown, compiled: CompiledWorkflow, text: string): PreparedRun {
-    const workflow = { name, version: 1, digest: hashOf(text) }
+    const workflow = { name, version: 1, digest: hashOf(text), ...this.rulesOfNewVersion }
     const { spec, inputs } = this.#prepare({ workflow, requirements: this.requirementsOf(compiled), compiled }, given)
     return { spec: { ...spec, concurrency: undefined }, inputs }
   }
 
   #prepare({ workflow, requirements, compiled }: Runnable, given: unknown): PreparedRun {
-    const { name } = workflow
+    const { name, refusesNull } = workflow
     const inputs = asBadRequest(name, () => compiled.checkInputs(given))
     const spec = {
       id: this.#options.newRunId(),
@@ -109,16 +115,21 @@ export class Definitions {
       isSealed: hasSecretInputs(compiled.definition) || undefined,
       isReversible: compiled.isReversible,
       ...(compiled.definition.ownSession === true && { hasOwnSession: true as const }),
+      ...(refusesNull && { refusesNull }),
       finallySteps: [...compiled.edges.finally.keys()],
-      concurrency: asBadRequest(name, () => concurrencyOf(compiled, inputs)),
+      concurrency: asBadRequest(name, () => concurrencyOf(compiled, inputs, { refusesNull })),
     }
     return { spec, inputs }
   }
 }
 
-function concurrencyOf({ definition, concurrencyKey }: CompiledWorkflow, inputs: unknown): RunSpec['concurrency'] {
+function concurrencyOf(
+  { definition, concurrencyKey }: CompiledWorkflow,
+  inputs: unknown,
+  host: Host,
+): RunSpec['concurrency'] {
   if (definition.concurrency === undefined) return undefined
-  const key = concurrencyKey === null ? '' : toText(concurrencyKey.render({ inputs }))
+  const key = concurrencyKey === null ? '' : toText(concurrencyKey.render({ inputs }, new CostBudget(costMax, host)))
   return { group: hashOf(`${definition.name}/${key}`), max: definition.concurrency.max }
 }
 

@@ -73,6 +73,7 @@ export class WorkflowService {
       steps: stepsOf(definition).length,
       concurrencyMax,
       ...exposureOf(definition),
+      ...this.#runtime.definitions.rulesOfNewVersion,
     }
     this.#refuseCollision(definition)
     this.#checkCapacityFor(name, text)
@@ -190,7 +191,7 @@ export class WorkflowService {
     return { ...view, schedule: { ...view.schedule, upcoming } }
   }
 
-  view(stored: Workflow): WorkflowView {
+  view({ refusesNull: _refusesNull, ...stored }: Workflow): WorkflowView {
     const { tables, schedules, options } = this.#runtime
     const webhook = tables.webhooks.get(stored.name)
     const workflow = webhook === undefined ? stored : { ...stored, webhook: webhookView(options, stored.name, webhook) }

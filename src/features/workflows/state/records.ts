@@ -75,6 +75,8 @@ export type Workflow = {
   readonly expose: boolean
   /** Since feature level 7. Its `expose.waitMs`. */
   readonly waitMs?: number
+  /** Since feature level 14. A null in a text is an error. Versions that were stored earlier insert the word. */
+  readonly refusesNull?: true
 }
 
 export type Version = Pick<Workflow, 'version' | 'digest'> & {
@@ -177,6 +179,8 @@ export type RunSpec = {
   readonly hasOwnSession?: true | undefined
   /** Since feature level 8. What the run uses of its workflow's memory: only keys, or values too. */
   readonly memory?: 'keys' | 'values' | undefined
+  /** Since feature level 14. See `Workflow`. */
+  readonly refusesNull?: true
 }
 
 /**

@@ -72,6 +72,7 @@ export class TestRun {
       memory: workflow.memory ?? undefined,
       concurrency: workflow.remember === null ? undefined : { group: name, max: 1 },
       isReversible: workflow.isReversible,
+      refusesNull: true,
       finallySteps: [...workflow.edges.finally.keys()],
       ...(scheduledAt !== undefined && { scheduledAt }),
     }

@@ -1,6 +1,6 @@
 /** Turns a verified request into the key and the inputs of a run. */
 import { isUtf8 } from 'node:buffer'
-import { CostBudget, costMax, ValueError } from '../../../expressions/budget.ts'
+import { CostBudget, costMax, ValueError, type Host } from '../../../expressions/budget.ts'
 import { withinBudget } from '../../../expressions/value.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RawRequest } from '../../../operations/raw-request.ts'
@@ -33,7 +33,7 @@ export async function payloadOf(scheme: Scheme, request: RawRequest): Promise<Pa
 }
 
 /** Undefined if `when` is false. */
-export function eventOf(webhook: CompiledWebhook, payload: Payload, now: number): WantedEvent | undefined {
+export function eventOf(webhook: CompiledWebhook, payload: Payload, host: Host): WantedEvent | undefined {
   const { scheme, request } = payload
   const shown = Object.entries(request.headers).filter(
     ([name, value]) => !isCredentialHeader(name) && scheme.isSecretHeader?.(name, value) !== true,
@@ -43,9 +43,7 @@ export function eventOf(webhook: CompiledWebhook, payload: Payload, now: number)
   if (scheme.secretField !== undefined && isObject(body)) Reflect.deleteProperty(body, scheme.secretField)
   const headers = Object.fromEntries(shown)
   const evaluate = (field: string, template: Template, given = body): unknown =>
-    reading(`webhook.${field}`, () =>
-      template.render({ headers, body: given }, new CostBudget(costMax, { now: () => now })),
-    )
+    reading(`webhook.${field}`, () => template.render({ headers, body: given }, new CostBudget(costMax, host)))
   const isWanted = evaluate('when', webhook.when)
   if (typeof isWanted !== 'boolean') throw new OperatingError('bad-request', 'webhook.when must be true or false')
   if (!isWanted) return undefined

@@ -50,7 +50,8 @@ export async function startDelivery(
 
   const payload = await payloadOf(schemeOf(webhook.verify), request)
   function prepare(): PreparedRun | DeliveryAnswer {
-    const event = eventOf(compiled(), payload, options.clock.now())
+    const now = options.clock.now()
+    const event = eventOf(compiled(), payload, { now: () => now, refusesNull: definitions.find(workflow).refusesNull })
     if (event === undefined) return {}
     // No header can have a line break, so this equals no identity of a scheme.
     if (event.key !== undefined) delivery.identity = `key\n${event.key}`
