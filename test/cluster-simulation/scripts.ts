@@ -49,11 +49,13 @@ export function boxes(stage: Stage) {
       const isUnlucky = stage.areFlawsOn && random.below(40) === 0
       if (options.flaw === 'slow-calls') await process.sleep(random.below(1200))
       const answer = input.askedAs && (await talkTo(process, input.askedAs, random))
-      if (answer === 'cancel') stage.hasDismissedQuestion = true
+      const isUnconfirmed = answer === 'cancel' || (input.isStep && answer === 'refused')
+      if (isUnconfirmed) stage.hasDismissedQuestion = true
       if (input.waitMs) await process.sleep(input.waitMs)
-      // A tool reports a dismissed question as a success.
-      if (answer === 'cancel') return `dismissed @${serial}`
-      if (answer === 'unanswerable') stage.unanswerable.push({ mark: input.askedAs, canAnswer: input.canAnswer })
+      // A tool reports a question without an answer as a success.
+      if (isUnconfirmed) return `dismissed @${serial}`
+      if (answer === 'unanswerable' || answer === 'refused')
+        stage.unanswerable.push({ mark: input.askedAs, canAnswer: input.canAnswer })
       const text = `ok @${serial} ${credential.split('secret-of-')[1] ?? ''} ${run(input)}`
       // Events must also meet calls that have had their effect, but not their answer.
       if (options.flaw !== 'slow-calls' && random.below(3) === 0) await process.sleep(random.below(900))
@@ -93,7 +95,7 @@ async function talkTo(process: ScriptedProcess, mark: string, random): Promise<s
   if (process.clientCapabilities['elicitation'] === undefined) return 'unanswerable'
   const asked = process.ask('elicitation/create', { message: `a question for ${mark}` })
   const response = await Promise.race([asked, process.sleep(500)])
-  return response?.error ? 'unanswerable' : response?.result.action
+  return response?.error ? 'refused' : response?.result.action
 }
 
 function recordOf(process: ScriptedProcess, definitions: Map<unknown, number>): ProcessRecord {

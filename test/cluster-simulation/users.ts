@@ -58,7 +58,11 @@ async function callNext(stage: Stage, client): Promise<void> {
     // Where the product keeps users apart, all use the same box, and their reads with an idempotency key are identical.
     box: isOwn ? 'mine' : person.mark.replaceAll('~', ''),
     ...(tool === 'put' && { word: `${person.mark}${index}.${calls.length}`, isRisky: calls.length % 4 === 2 }),
-    ...(stage.server(server).questions === 'asks' && { askedAs: person.mark, canAnswer: kind === 'editor' }),
+    ...(stage.server(server).questions === 'asks' && {
+      askedAs: person.mark,
+      canAnswer: kind === 'editor',
+      isStep: isRun(kind),
+    }),
     ...(stage.server(server).results === 'large' && calls.length % 9 === 3 && { isLarge: true }),
   }
   // A key makes a call three times as costly, so most reads have none.

@@ -330,11 +330,11 @@ export const exemptions = {
   /** A call that failed during a planned change. */
   failedCall: {
     'dismissed-question': {
-      // A question that overlaps another user's call is dismissed.
+      // A question that overlaps another user's call is dismissed, and a step does not succeed without an answer.
       statedIn: 'reference/guarantees.md#questions',
       applies: (history, { client, error }) =>
         history.server(client.server).questions === 'asks' &&
-        (error.code === 'dismissed' || /was dismissed/.test(error.message)),
+        (error.code === 'dismissed' || /was dismissed|got no confirmation/.test(error.message)),
     },
     'held-call': {
       // A node that drains answers a held call with `approval-pending`, and the caller collects the outcome from

@@ -12,7 +12,10 @@ export function unaskedClients({ unanswerable }: History): string[] {
     .map(({ mark }) => `a server learned that nobody can answer, during a call of the editor of ${mark}`)
 }
 
-/** A call whose question was dismissed has not done its work, so its caller must not take it for a success. */
+/**
+ * A call whose question was dismissed has not done its work, so its caller must not take it for a success. The same holds
+ * for a step whose question was refused.
+ */
 export function unreportedDismissals({ calls }: History): string[] {
   return calls
     .filter(({ text }) => text?.startsWith('dismissed'))
