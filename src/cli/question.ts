@@ -1,7 +1,8 @@
 /** Questions that a command asks at the terminal, and the confirmation that `--yes` skips. */
 import { createInterface } from 'node:readline'
 import { ReadStream } from 'node:tty'
-import { harmless, unlessInterrupted, type Terminal } from './printers/terminal.ts'
+import { harmless, unlessInterrupted, warn, type Terminal } from './printers/terminal.ts'
+import { reasonsToConfirm } from '../model/consent.ts'
 import { OperatingError } from '../model/operating-error.ts'
 
 export type Consent = { readonly yes?: boolean | undefined }
@@ -67,4 +68,26 @@ export async function requireConsent(
   if (!canAsk(terminal)) throw new OperatingError('change-refused', `nothing was changed; ${advice}`)
   if ((await askYesOrNo(terminal, harmless(terminal.stderr, `${question} [y/N] `))) !== true)
     throw new OperatingError('change-refused', 'not confirmed; nothing was changed')
+}
+
+/**
+ * Sends a request that may need `confirm: true`. If the node asks for that, this shows the node's reasons, gets the
+ * user's consent, and sends it again. `unseen` has the result's warnings that it has not shown.
+ */
+export async function sendWithConsent<Result extends { readonly warnings?: readonly string[] | undefined }>(
+  terminal: Terminal,
+  consent: Consent,
+  question: string,
+  send: (confirm: true | undefined) => Promise<Result>,
+): Promise<{ result: Result; unseen: readonly string[] }> {
+  let shown: readonly string[] = []
+  const result = await send(undefined).catch(async (error: unknown) => {
+    const reasons = reasonsToConfirm(error)
+    if (reasons === null) throw error
+    if (consent.yes !== true) shown = reasons
+    for (const reason of shown) warn(terminal, reason)
+    await requireConsent(terminal, consent, question)
+    return send(true)
+  })
+  return { result, unseen: (result.warnings ?? []).filter((warning) => !shown.includes(warning)) }
 }

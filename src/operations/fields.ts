@@ -31,3 +31,9 @@ export const namesOutput = {
     .optional()
     .describe("The names of the issuer's users in this result, by principal."),
 }
+
+/** See model/consent.ts. */
+export const confirm = z
+  .boolean()
+  .optional()
+  .describe('Go ahead although effects can be repeated. Without it, such a request fails with `change-refused`.')

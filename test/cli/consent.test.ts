@@ -2,6 +2,9 @@
  * A command that loses more than the object that it names, or repeats an effect, shows that first and needs consent.
  * Every command that changes something must be listed here, as one that asks or with the reason why it need not.
  */
+import { mkdtempDisposableSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
 import { Readable } from 'node:stream'
 import { ReadStream } from 'node:tty'
 import type { Command } from 'commander'
@@ -18,7 +21,7 @@ const onlyReads =
   /(?:^| )(?:list|show|status|logs|metrics|history|headroom|credentials|diff|export|search|plan|draft|lint|validate|test|schema|download|step|eval|watch|report|inspect|get|read|gather|print|whoami|verify|usage|offer|version|completion|__complete|help)$|^resource resolve$/
 
 /** These ask too. Their own tests need files or a machine. */
-const askElsewhere = `apply, workflow apply, workflow run, run resolve, server restore, server volume delete, person transfer,
+const askElsewhere = `apply, workflow run, run resolve, server restore, server volume delete, person transfer,
   raft recover, install, uninstall`
 
 const excused = {
@@ -63,35 +66,6 @@ const asking = {
   'node leave': drain('leave'),
   'server update': serverChange('s --replicas 2', 'PATCH /v1/servers/s'),
   'server rollback': serverChange('s', 'POST /v1/servers/s/rollback'),
-  'run retry': {
-    line: id,
-    change: `POST /v1/runs/${id}/retry`,
-    loss: [{ repeats: [{}], warnings: ['the retry can repeat a call'] }, 'can repeat a call'],
-    harmless: [
-      { repeats: [], warnings: [] },
-      { repeats: [], warnings: ['the retry gets a new process'] },
-    ],
-  },
-  'workflow delete': {
-    line: 'w',
-    preview: 'POST /v1/changes/preview',
-    change: 'DELETE /v1/workflows/w',
-    loss: [forecast(deleted), deleted],
-    harmless: [{ consequences: [] }, forecast('workflow parent calls w')],
-  },
-  'workflow rollback': {
-    line: 'w',
-    change: 'POST /v1/workflows/w/rollback',
-    loss: [{ warnings: [renamed] }, renamed],
-    harmless: [{ warnings: ['line 2: unused'] }],
-  },
-  'workflow memory': {
-    line: 'w --forget',
-    change: 'POST /v1/workflows/w/memory/forget',
-    preview: '',
-    loss: [{}, ''],
-    harmless: [],
-  },
   'person remove': {
     line: 'ada',
     preview: 'GET /v1/people/ada',
@@ -101,15 +75,24 @@ const asking = {
   },
 }
 
-function leavesOf(command: Command, path: string[] = []): [string, Command][] {
-  if (command.commands.length === 0) return [[path.join(' '), command]]
-  return command.commands.flatMap((each) => leavesOf(each, [...path, each.name()]))
+/** For these, the node decides, and refuses a request without `confirm`. */
+const askingForNode = {
+  'run retry': [id, `POST /v1/runs/${id}/retry`],
+  'workflow delete': ['w', 'DELETE /v1/workflows/w'],
+  'workflow rollback': ['w', 'POST /v1/workflows/w/rollback'],
+  'workflow memory': ['w --forget', 'POST /v1/workflows/w/memory/forget'],
+  'workflow apply': ['FILE', 'PUT /v1/workflows/w'],
+}
+
+function leavesOf(command: Command, words: string[] = []): [string, Command][] {
+  if (command.commands.length === 0) return [[words.join(' '), command]]
+  return command.commands.flatMap((each) => leavesOf(each, [...words, each.name()]))
 }
 
 it('knows of every command that changes something whether it asks', () => {
   const namesIn = (list: string): string[] => list.split(/,\s+/)
   const changing = leavesOf(commandTree().program).filter(([name]) => !onlyReads.test(name))
-  const asks = [...Object.keys(asking), ...namesIn(askElsewhere)]
+  const asks = [...Object.keys({ ...asking, ...askingForNode }), ...namesIn(askElsewhere)]
   const listed = [...asks, ...Object.values(excused).flatMap(namesIn)]
   expect(changing.map(([name]) => name).toSorted()).toEqual(listed.toSorted())
   const withYes = changing.filter(([, { options }]) => options.some(({ long }) => long === '--yes'))
@@ -178,6 +161,43 @@ it.each(['sessions', 'accounts', 'files', 'webhooks', 'invitations', 'grants', '
     expect([code, stderr]).toEqual([0, expect.stringContaining('revoked key ada')])
   },
 )
+
+describe.each(Object.entries(askingForNode))('%s', (name, [line, change]) => {
+  /** The node ends the command at the request with consent. Returns whether each request had it. */
+  async function run(flags: string[], typed?: string) {
+    const node = new FakeNode()
+    onTestFinished(() => node.close())
+    const directory = mkdtempDisposableSync(path.join(tmpdir(), 'quorate-consent-'))
+    onTestFinished(() => directory.remove())
+    const file = path.join(directory.path, 'w.yaml')
+    writeFileSync(file, 'name: w\nsteps: { a: { value: 1 } }')
+    const error = { code: 'change-refused', message: 'refused', details: { confirm: [renamed] } }
+    const hasDryRun =
+      name === 'run retry' ? typed !== undefined : name === 'workflow rollback' && !flags.includes('--yes')
+    const dryRuns = hasDryRun ? [{ body: { repeats: [{}], warnings: [renamed] } }] : []
+    node.answers.set('POST /v1/workflows/w/validate', { body: { warnings: [] } })
+    node.answers.set(change, [...dryRuns, { status: 409, body: { error } }, refuse(409, 'conflict')])
+    const args = [...name.split(' '), ...(line === 'FILE' ? [file] : line.split(' ')), ...flags]
+    const { code, stderr } = await runAgainst(await node.open(), args, typing(typed))
+    const isConfirmed = node.seen.some(({ url, body }) => /confirm\W+true/.test(url + body))
+    return { code, stderr, isConfirmed }
+  }
+
+  it.each([[[]], [['--json']]])("shows the node's reason and changes nothing in a script with %j", async (flags) => {
+    const { stderr, ...rest } = await run(flags)
+    expect(stderr).toMatch(/nothing was changed.*add --yes/)
+    expect([stderr.split(renamed).length - 1, rest]).toEqual([1, { code: 1, isConfirmed: false }])
+  })
+
+  it.each([
+    [['--yes'], undefined, true],
+    [[], 'y', true],
+    [[], 'n', false],
+    [[], '', false],
+  ])('obeys %j and the answer %j', async (flags, typed, isConfirmed) => {
+    expect(await run(flags, typed)).toMatchObject({ isConfirmed })
+  })
+})
 
 describe('apply', () => {
   const w = { kind: 'workflow', name: 'w' }

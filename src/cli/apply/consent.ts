@@ -52,6 +52,12 @@ export async function confirmPlan(terminal: Terminal, consent: Consent, plan: Lo
   if (names !== '') await requireConsent(terminal, consent, `Remove ${names}?`, `to remove ${names}, add --yes`)
 }
 
+/** Whether the consent to the plan covers a loss of this workflow's memory. The node refuses any other. */
+export function losesMemory({ consequences, pruned }: Losses, workflow: string): boolean {
+  const isPruned = pruned.some(({ kind, name }) => kind === 'workflow' && name === workflow)
+  return isPruned || consequences.some(({ text }) => isOrphanWarning(workflow, text))
+}
+
 /** A pruned workflow repeats nothing, unless the run adds one that may be the same under another name. */
 function workflowsThatRepeat({ declared, changes, consequences, pruned }: Losses): string[] {
   const added = new Set(

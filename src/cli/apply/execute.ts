@@ -16,6 +16,7 @@ import {
 import { managedKey, type ManagedObject } from '../../model/cluster/managed.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { counted } from '../../std/text/plural.ts'
+import { losesMemory } from './consent.ts'
 import type { Declaration } from './declarations.ts'
 import type { Plan } from './plan.ts'
 import { batchesOf, type Client } from './requests.ts'
@@ -90,6 +91,7 @@ export class Execution {
     const { owner } = this.#plan
     const declaration = this.#declarations.get(managedKey(step))
     const version = this.#versions.get(managedKey(step))
+    const confirm = losesMemory(this.#plan, name) || undefined
     if (action === 'await-start') return void this.#starting.push({ name })
     if (action === 'await-rollout') return follow(name, null)
     if (action === 'pause' || action === 'resume') {
@@ -101,9 +103,9 @@ export class Execution {
       await client.call(serverUpdate, { name, disabled: true })
     } else if (declaration === undefined) {
       await this.#requireClaim(step)
-      await (kind === 'server' ? client.call(serverRemove, { name }) : client.call(workflowDelete, { name }))
+      await (kind === 'server' ? client.call(serverRemove, { name }) : client.call(workflowDelete, { name, confirm }))
     } else if (kind === 'workflow') {
-      const input = { name, definition: declaration.text ?? '', ifDigest: String(version), owner }
+      const input = { name, definition: declaration.text ?? '', ifDigest: String(version), owner, confirm }
       for (const warning of (await client.call(workflowApply, input)).warnings) warn(declaration.locate(warning))
     } else {
       const { rolloutId } = await client.call(serverApply, {

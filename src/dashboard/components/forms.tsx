@@ -7,6 +7,7 @@ import type { Input, OperationName, Output } from '../client/operations.ts'
 import { useAction } from '../client/query.ts'
 import { rememberPage } from '../client/router.ts'
 import { may } from '../client/session.ts'
+import { ConsentNotices, useConsent } from './consent.tsx'
 import { ErrorNotice } from './status.tsx'
 
 export type FormValues = Readonly<Record<string, string | undefined>>
@@ -123,25 +124,41 @@ export const toast = signal('')
 
 /** A button that asks for confirmation and calls an operation. It is absent if the user's role lacks the operation. */
 export function ActionButton<Name extends OperationName>(props: ActionProps<Name>): VNode {
+  const { operation, label, variant } = props
+  return (
+    <DialogButton needs={operation} label={label} variant={variant}>
+      <ActionDialog {...props} />
+    </DialogButton>
+  )
+}
+
+function ActionDialog<Name extends OperationName>(props: ActionProps<Name>): VNode {
   const { operation, input, label, subject = '', variant, done } = props
-  const submit = async (values: FormValues): Promise<void> => {
+  const { reasons, send } = useConsent()
+  const submit = async (values: FormValues): Promise<'stay' | void> => {
     const isOnPage = rememberPage()
-    const output = await call(operation, await input(values))
+    const given = await input(values)
+    const output = await send((confirm) => call(operation, confirm ? { ...given, confirm } : given))
+    if (output === null) return 'stay'
     toast.value = typeof done === 'string' ? done : done(output)
     if (isOnPage()) props.onDone?.(output)
   }
   return (
-    <DialogButton needs={operation} label={label} variant={variant}>
-      <Dialog title={`${label} ${subject}`} label={label} variant={variant} onSubmit={submit}>
-        {props.children}
-      </Dialog>
-    </DialogButton>
+    <Dialog
+      title={`${label} ${subject}`}
+      label={reasons.length > 0 ? `${label} anyway` : label}
+      variant={variant}
+      onSubmit={submit}
+    >
+      {props.children}
+      <ConsentNotices reasons={reasons} />
+    </Dialog>
   )
 }
 
 type Variant = 'primary' | 'danger'
 
-const CloseContext = createContext<(() => void) | undefined>(undefined)
+export const CloseContext = createContext<(() => void) | undefined>(undefined)
 
 /** Mounts its children, which render a `Dialog`, on a click. It is absent if the user's role lacks the operation. */
 export function DialogButton(props: {

@@ -111,7 +111,7 @@ export function handleWorkflows(
     record: runs.record(name, request),
   }))
   handle(declared.workflowPlan, ({ workflows }, { name }, { request }) => workflows.plan(name, request))
-  handle(declared.workflowDelete, ({ workflows }, { name }, context) => workflows.delete(name, context))
+  handle(declared.workflowDelete, ({ workflows }, input, context) => workflows.delete(input, context))
   handle(declared.workflowPause, ({ workflows }, input, context) => workflows.pause(input, true, context))
   handle(declared.workflowResume, ({ workflows }, input, context) => workflows.pause(input, false, context))
 

@@ -75,9 +75,9 @@ export function clusterOver(backend: Backend): Cluster {
       logs: byName('serverLogs'),
     },
     workflows: {
-      async apply(name, given, options) {
+      async apply(name, given, { confirm, ...options } = {}) {
         const definition = typeof given === 'string' ? given : JSON.stringify(given)
-        return backend.call((loaded ?? (await loadOperations())).workflowApply, { name, definition }, options)
+        return backend.call((loaded ?? (await loadOperations())).workflowApply, { name, definition, confirm }, options)
       },
       run: (name, inputs, options) => method('workflowRun')({ name, inputs, wait: true }, options),
       start: async (name, inputs, options) =>

@@ -59,7 +59,10 @@ export type Cluster = {
     apply(
       name: string,
       definition: string | WorkflowDefinition | object,
-      options?: CallOptions,
+      options?: CallOptions & {
+        /** Go ahead although items that the workflow has handled can be handled again. */
+        readonly confirm?: boolean | undefined
+      },
     ): Output<typeof workflows.workflowApply>
     /**
      * Resolves when the run ends, pauses or needs an approval.

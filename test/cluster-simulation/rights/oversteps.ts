@@ -46,7 +46,7 @@ export const oversteps: Record<string, (office: Office, way: string) => Promise<
       const { id } = await cluster.must(operator, 'POST /workflows/payment/runs', {})
       await decide(office, id)
       for (const keep of [[], ['quote'], ['review'], ['quote', 'review']]) {
-        const { status, text } = await cluster.send(operator, `POST /runs/${id}/retry`, { keep })
+        const { status, text } = await cluster.send(operator, `POST /runs/${id}/retry`, { keep, confirm: true })
         if (keep.length === 0 && status !== 200) throw new Error(text)
         await decide(office, id)
       }

@@ -115,7 +115,7 @@ it('still knows of a possible write after a retry whose call has failed', async 
   const cluster = await startWorkflows()
   cluster.serve = () => (cluster.effects.length === 1 ? 'unknown' : { content: [], isError: true })
   const { id } = await cluster.run({ steps: { a: { tool: 'pay', onUnknown: 'fail' } } })
-  await cluster.call('run.retry', { id })
+  await cluster.call('run.retry', { id, confirm: true })
   await cluster.reach(id)
   expect((await cluster.call('run.retry', { id, dryRun: true })).repeats).toMatchObject([{ effect: 'possible' }])
 })

@@ -63,7 +63,9 @@ async function simulate(seed) {
     const failed = ids.filter((id) => round < 3 && tables.runs.get(id).progress.status !== 'succeeded')
     // The node that took the request may freeze before it answers.
     const retried = failed.map((id) =>
-      cluster.invoke('run.retry', { id }).catch((error) => error.code === 'outcome-unknown' || violations.push(error)),
+      cluster
+        .invoke('run.retry', { id, confirm: true })
+        .catch((error) => error.code === 'outcome-unknown' || violations.push(error)),
     )
     await cluster.advance(15_000)
     await cluster.play(() => Promise.all(retried))

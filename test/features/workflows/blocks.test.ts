@@ -118,7 +118,7 @@ describe('a block', () => {
       'each[0].d:compensate',
       'each[0].b:compensate',
     ])
-    await cluster.call('run.retry', { id })
+    await cluster.call('run.retry', { id, confirm: true })
     expect((await cluster.reach(id)).status).toBe('succeeded')
     expect(cluster.keys().slice(11).join(' ')).toBe(
       'each[0].b/round-1 each[0].c/round-1 each[0].d/round-1 each[1].b/round-1 each[1].c/round-1 each[1].d',

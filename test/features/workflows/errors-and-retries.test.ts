@@ -119,7 +119,7 @@ describe('run retry', () => {
   }
   async function retry(id, options = {}) {
     failing.clear()
-    const { rerun } = await cluster.call('run.retry', { id, ...options })
+    const { rerun } = await cluster.call('run.retry', { id, confirm: true, ...options })
     return { ...(await cluster.reach(id)), rerun }
   }
 

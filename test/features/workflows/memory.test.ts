@@ -29,7 +29,8 @@ async function start(definition, options = {}) {
     broken,
     begin,
     poll: async (ids, rest = {}) => cluster.reach(await begin(ids, rest)),
-    retry: (id, request = {}) => cluster.call('run.retry', { id, ...request }).then(() => cluster.reach(id)),
+    retry: (id, request = {}) =>
+      cluster.call('run.retry', { id, confirm: true, ...request }).then(() => cluster.reach(id)),
     memory: (reader = {}) => cluster.call('workflow.memory', { name: 'w' }, reader),
     forget: (input) => cluster.call('workflow.forget', { name: 'w', ...input }),
     done: (name = 'send') =>
@@ -65,7 +66,10 @@ describe('once', () => {
 
   it('refuses a null inside a text', async () => {
     const { poll, done } = await start(poller({ once: 'issue-${{ item }}', concurrencyMax: 1 }))
-    expect([(await poll([1, null])).error.message, done()]).toEqual([expect.stringContaining('"issue-null"'), [1]])
+    expect([(await poll([1, null])).error.message, done()]).toEqual([
+      expect.stringContaining('empty part, but is [null]'),
+      [1],
+    ])
   })
 
   it.each([
@@ -162,7 +166,9 @@ describe('once', () => {
     expect(await warningsOf(poller({ once: { key: '${{ item }}', keepMs: '1d' } }))).toBe('')
     expect(await warningsOf(poller({ once: 'item + 1' }))).toContain('another expression')
     expect(await warningsOf({ steps: { tell: poller().steps.post } })).toContain('keys of step "post"')
-    expect((await cluster.call('workflow.delete', { name: 'w' })).warnings.join()).toContain('loses its memory')
+    expect((await cluster.call('workflow.delete', { name: 'w', confirm: true })).warnings.join()).toContain(
+      'loses its memory',
+    )
     expect(cluster.tables.onceKeys.size).toBe(0)
   })
 
@@ -220,7 +226,7 @@ describe('once', () => {
     const { cluster, poll, begin, done } = await start(definition)
     await poll([1, 2])
     const id = await begin([1, 2])
-    await cluster.call('workflow.delete', { name: 'w' })
+    await cluster.call('workflow.delete', { name: 'w', confirm: true })
     if (isBack) await cluster.apply(definition)
     const { error } = await cluster.reach(id)
     expect([done(), error?.message]).toEqual([[1, 2], expect.stringContaining('was deleted')])
@@ -312,7 +318,7 @@ describe('a retry of a run with done keys', () => {
     const id = await begin([1])
     await cluster.call('run.approve', { id })
     await cluster.reach(id)
-    await cluster.call('run.retry', { id })
+    await cluster.call('run.retry', { id, confirm: true })
     expect((await cluster.reach(id, 'waiting')).steps['review.a'].status).toBe('waiting')
   })
 })

@@ -120,7 +120,7 @@ describe('a model step', () => {
     const { cluster } = await withReplies([calling('write'), '', ''])
     const { id } = await cluster.run(asking({ tools: ['write'], turnsMax: 2 }))
     await cluster.apply(asking({ prompt: 'Rate it again', tools: ['write'], turnsMax: 1 }))
-    await cluster.call('run.retry', { id, version: 'latest' })
+    await cluster.call('run.retry', { id, confirm: true, version: 'latest' })
     expect((await cluster.reach(id)).leftUndone).toEqual([
       { step: 'ask.call[0]', reason: 'not-compensated', tool: 'write' },
     ])

@@ -31,7 +31,7 @@ describe('automatic retries', () => {
     await nest({ pay: { tool: 't' }, wait: { sleepMs: 9000 } }, { timeoutMs: 3000 })
     const { id } = await cluster.run({ steps: { a: { workflow: 'child', retry } } })
     expect(cluster.keys()).toEqual(['pay'])
-    await cluster.call('run.retry', { id })
+    await cluster.call('run.retry', { id, confirm: true })
     await cluster.reach(id)
     expect(cluster.keys()).toEqual(['pay', 'pay'])
   })

@@ -15,6 +15,7 @@ async function start(options = {}) {
     await cluster.advance(2000)
     const { repeats, warnings } = await cluster.call('run.retry', {
       id,
+      confirm: true,
       ...(latest && { version: 'latest' }),
       ...input,
     })

@@ -165,7 +165,7 @@ describe('rollback', () => {
     expect(statuses(run)).toEqual(['compensated', 'succeeded', 'compensated', 'failed', 'succeeded'])
     expect([run.status, run.steps.z.output.was]).toEqual(['compensated', 'compensated'])
     failWhere(/never/)
-    await cluster.call('run.retry', { id: run.id })
+    await cluster.call('run.retry', { id: run.id, confirm: true })
     await cluster.reach(run.id, 'succeeded')
     expect(cluster.keys().join(' ')).toBe(
       'a b c d c:compensate a:compensate z a/round-1 b/round-1 c/round-1 d z/round-1',

@@ -61,7 +61,10 @@ export function takesEntry(command: Command): Command {
     .option('--tls-cert <credential>', 'stored credential with the client certificate for the URL')
     .option('--tls-key <credential>', 'stored credential with its private key')
     .option('--tls-ca <credential>', 'stored credential with the CA that the URL has its certificate from')
-    .option('--stateless', 'it keeps no data, so users share its process, and it has no volume')
+    .option(
+      '--stateless',
+      'it keeps no data: users share its process, without a volume; for a URL, a lost session is not reported',
+    )
     .addOption(
       new Option('--stateful', "as with no flag, but a user's next call fails if their process was replaced").conflicts(
         'stateless',

@@ -5,8 +5,8 @@ import { wholeNumberOption, type NodeOptions } from '../../command.ts'
 import type { Invocation, Verb } from '../../node-command.ts'
 import { printRows, timeText } from '../../printers/printers.ts'
 import { harmless, say, warn } from '../../printers/terminal.ts'
-import type { Consent } from '../../question.ts'
-import { confirmLosses, consentOption } from './workflow-consent.ts'
+import { sendWithConsent, type Consent } from '../../question.ts'
+import { confirmEndOfSecret, consentOption } from './workflow-consent.ts'
 
 export function addHistoryVerbs(verb: Verb): void {
   verb('history <name> [version]', 'list the last ten versions of a workflow, or print one', history)
@@ -38,10 +38,13 @@ async function rollback(
   wanted?: string,
 ): Promise<void> {
   const input = { name, version: versionOf(wanted) }
-  if (!dryRun && !yes) await confirmLosses(terminal, name, client.call(workflowRollback, { ...input, dryRun: true }))
-  const applied = await client.call(workflowRollback, { ...input, dryRun })
-  const { restored, version, warnings, schedule } = applied
-  for (const warning of warnings) warn(terminal, warning)
+  if (!dryRun && !yes)
+    await confirmEndOfSecret(terminal, name, client.call(workflowRollback, { ...input, dryRun: true }))
+  const { result: applied, unseen } = await sendWithConsent(terminal, { yes }, 'Change it anyway?', (confirm) =>
+    client.call(workflowRollback, { ...input, dryRun, confirm }),
+  )
+  const { restored, version, schedule } = applied
+  for (const warning of unseen) warn(terminal, warning)
   if (dryRun) return report(applied, `dry run: workflow ${name} would return to version ${restored}`)
   report(
     applied,

@@ -10,7 +10,7 @@ import { onward, type NodeOptions } from '../../command.ts'
 import type { Invocation, Verb } from '../../node-command.ts'
 import { printPairs, printRows, timeText } from '../../printers/printers.ts'
 import { say, warn } from '../../printers/terminal.ts'
-import { requireConsent } from '../../question.ts'
+import { sendWithConsent } from '../../question.ts'
 import { counted } from '../../../std/text/plural.ts'
 
 type Options = NodeOptions & { forget?: true; accept?: true; step?: string; key?: string; run?: string; yes?: true }
@@ -57,12 +57,12 @@ async function show({ terminal, client, options, report }: Invocation<Options>, 
 async function change({ terminal, client, options, report }: Invocation<Options>, name: string): Promise<void> {
   const { step, key, run, accept } = options
   const isEverything = !accept && (step ?? key ?? run) === undefined
-  if (isEverything)
-    await requireConsent(terminal, options, `Forget everything, so that ${name} handles every item again?`)
-  const result = await client.call(workflowForget, { name, step, key, run, accept })
+  const { result, unseen } = await sendWithConsent(terminal, options, 'Forget everything?', (confirm) =>
+    client.call(workflowForget, { name, step, key, run, accept, confirm }),
+  )
   if (result.inUse > 0)
     warn(terminal, `a run is working on ${counted(result.inUse, 'key')}; try again when it has ended`)
-  for (const warning of result.warnings ?? []) warn(terminal, warning)
+  for (const warning of unseen) warn(terminal, warning)
   report(
     result,
     `${accept ? 'accepted' : 'forgot'} ${counted(result.keys, 'key')}${isEverything ? ' and all values' : ''}`,

@@ -26,8 +26,8 @@ import { rotateAdvice } from '../../../features/workflows/webhooks/secrets.ts'
 import { addWebhook } from './workflow-webhook.ts'
 import { storedOnlyKeysIn } from '../../../features/workflows/service/planning/core/restrictions.ts'
 import type { CheckInvocation } from './workflow-check.ts'
-import type { Consent } from '../../question.ts'
-import { confirmDeletion, confirmLosses, consentOption } from './workflow-consent.ts'
+import { sendWithConsent, type Consent } from '../../question.ts'
+import { confirmEndOfSecret, consentOption } from './workflow-consent.ts'
 import { addHistoryVerbs } from './workflow-history.ts'
 import type { TestInvocation } from './workflow-test.ts'
 import { addMemoryVerb } from './workflow-memory.ts'
@@ -106,9 +106,10 @@ async function show({ terminal, client, options }: Invocation, name: string): Pr
 
 async function remove(invocation: Invocation<NodeOptions & Consent>, name: string): Promise<void> {
   const { terminal, client, options, report } = invocation
-  if (!options.yes) await confirmDeletion(invocation, name)
-  const result = await client.call(operations.workflowDelete, { name })
-  for (const warning of result.warnings ?? []) warn(terminal, warning)
+  const { result, unseen } = await sendWithConsent(terminal, options, 'Delete it?', (confirm) =>
+    client.call(operations.workflowDelete, { name, confirm }),
+  )
+  for (const warning of unseen) warn(terminal, warning)
   report(result, `deleted workflow ${name}`)
 }
 
@@ -155,9 +156,11 @@ async function apply(
 ): Promise<WorkflowView> {
   const { name } = workflow.definition
   const input = { name, definition: text }
-  if (!yes) await confirmLosses(terminal, name, client.call(operations.workflowValidate, input))
-  const applied = await client.call(operations.workflowApply, input)
-  for (const warning of applied.warnings) warn(terminal, warningPrefix + warning)
+  if (!yes) await confirmEndOfSecret(terminal, name, client.call(operations.workflowValidate, input))
+  const { result: applied, unseen } = await sendWithConsent(terminal, { yes }, 'Change it anyway?', (confirm) =>
+    client.call(operations.workflowApply, { ...input, confirm }),
+  )
+  for (const warning of unseen) warn(terminal, warningPrefix + warning)
   const upcoming = applied.schedule?.upcoming ?? []
   if (applied.schedule?.paused === true)
     say(terminal, `the schedule stays paused; to resume it: ${terminal.self} workflow resume ${name}`)

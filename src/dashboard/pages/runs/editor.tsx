@@ -9,8 +9,9 @@ import type { Output } from '../../client/operations.ts'
 import { useAction, useDebounced, useQuery, type Query } from '../../client/query.ts'
 import { link, rememberPage } from '../../client/router.ts'
 import { identity } from '../../client/session.ts'
+import { ConsentNotices, useConsent } from '../../components/consent.tsx'
 import { Editor, type Finding } from '../../components/editor.tsx'
-import { Form, toast } from '../../components/forms.tsx'
+import { CloseContext, Dialog, Form, toast } from '../../components/forms.tsx'
 import { Card, Code } from '../../components/layout.tsx'
 import { ManagedNotice } from '../../components/managed.tsx'
 import { Badge, ErrorNotice, Notice, RefreshFailure } from '../../components/status.tsx'
@@ -50,11 +51,15 @@ export function WorkflowEditor({ stored }: { stored?: Stored }): VNode {
   }
   const { query, result, findings } = useValidation(stored?.name, draft.text)
   const action = useAction()
+  const consent = useConsent()
   const save = async (): Promise<void> => {
     const isOnPage = rememberPage()
     const name = stored?.name ?? nameIn(draft.text)
     if (name === '') throw new Error('The workflow needs a name, on a line such as "name: report".')
-    const { version, warnings } = await call('workflow.apply', { name, definition: draft.text, ifDigest: draft.digest })
+    const input = { name, definition: draft.text, ifDigest: draft.digest }
+    const saved = await consent.send((confirm) => call('workflow.apply', { ...input, confirm }))
+    if (saved === null) return
+    const { version, warnings } = saved
     drafts.delete(key)
     toast.value = `Saved ${name} as version ${version}${warnings.length > 0 ? `, with ${plural(warnings.length, 'warning')}` : ''}`
     if (isOnPage()) location.assign(link('workflows', name))
@@ -118,6 +123,17 @@ export function WorkflowEditor({ stored }: { stored?: Stored }): VNode {
           </Card>
         )}
       </div>
+      {consent.reasons.length > 0 && (
+        <CloseContext.Provider value={consent.clear}>
+          <Dialog title="Items can be handled again" label="Save anyway" variant="danger" onSubmit={save}>
+            <ConsentNotices reasons={consent.reasons} />
+            <p>
+              Nothing has been saved. To keep what the workflow remembers, close this dialog, and restore the names and
+              the expressions that the warnings mention.
+            </p>
+          </Dialog>
+        </CloseContext.Provider>
+      )}
       {result?.valid && <StepGraph steps={result.steps} />}
     </>
   )

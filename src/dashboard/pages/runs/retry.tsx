@@ -25,7 +25,7 @@ export function RetryDialog({ run: { id, status, version } }: { run: Run }): VNo
     setShown(repeats)
     setWarned(warnings)
     if (warnings.length > 0 && JSON.stringify(warnings) !== JSON.stringify(warned)) return 'stay'
-    await call('run.retry', input)
+    await call('run.retry', { ...input, confirm: repeats.length > 0 || undefined })
     toast.value = 'Retry started'
   }
   return (

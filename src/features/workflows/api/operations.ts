@@ -6,7 +6,7 @@
  * folder.
  */
 import { z } from 'zod'
-import { consistency, managingOwner, timeInput } from '../../../operations/fields.ts'
+import { confirm, consistency, managingOwner, timeInput } from '../../../operations/fields.ts'
 import { defineOperation, type Operation } from '../../../operations/operation.ts'
 import { pageInput, pageOutput } from '../../../operations/paging.ts'
 import { limits } from '../base/limits.ts'
@@ -37,6 +37,7 @@ export const workflowApply = defineOperation({
         .optional()
         .describe('Apply only if the stored workflow has this `digest`; `none` means that it must not exist.'),
       owner: managingOwner,
+      confirm,
     }),
   output: () => workflowSummary.extend({ warnings: z.array(z.string()) }),
   permission: 'operate',
@@ -109,7 +110,7 @@ export const workflowDelete = defineOperation({
   summary: 'Delete a workflow with its schedule and webhook; its runs continue',
   method: 'DELETE',
   path: '/v1/workflows/{name}',
-  input: () => z.strictObject({ name }),
+  input: () => z.strictObject({ name, confirm }),
   output: () => z.object({ deleted: z.boolean(), warnings: z.array(z.string()).optional() }),
   permission: 'operate',
   mutates: true,
@@ -301,6 +302,7 @@ const retryInput = z.strictObject({
   version: z.literal('latest').optional().describe('Continue on the latest definition of the workflow.'),
   keep: z.array(z.string().max(256)).max(limits.steps).optional().describe('Finished steps that must not run again.'),
   dryRun: z.boolean().optional().describe('Only list the steps that would run again.'),
+  confirm,
 })
 
 export const runRetry = defineOperation({

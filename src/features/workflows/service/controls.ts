@@ -3,6 +3,7 @@
  * request, and wait for the run's owner to act on it. Terminate, delete and most retries change the replicated state
  * directly.
  */
+import { requireConfirm } from '../../../model/consent.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { stringifyJson } from '../../../std/json/json-budget.ts'
 import type { OperationContext, View } from '../../../operations/operation.ts'
@@ -36,6 +37,7 @@ type Retry = {
   readonly version?: 'latest' | undefined
   readonly keep?: readonly string[] | undefined
   readonly dryRun?: boolean | undefined
+  readonly confirm?: boolean | undefined
 }
 type Decision = Target & { readonly comment?: string | undefined; readonly data?: unknown }
 type Resolution = Target & {
@@ -87,7 +89,7 @@ export class RunControls {
   }
 
   async retry(retry: Retry, context: OperationContext): Promise<View<typeof runRetry.output>> {
-    const { id, version, keep = [], dryRun } = retry
+    const { id, version, keep = [], dryRun, confirm } = retry
     const { blobs, options } = this.#runtime
     this.#refuseChild(id, 'retry')
     const found = this.#runs.find(id)
@@ -105,6 +107,7 @@ export class RunControls {
     ]
     const preview = { rerun, repeats, warnings }
     if (dryRun === true) return { ...(await this.#runs.show(id, { values: false })), ...preview }
+    if (repeats.length > 0) requireConfirm(confirm, warnings)
 
     const plan = prepared.plan(
       inputs === undefined ? undefined : await blobs.put(id, textWithinBudget('inputs', inputs)),

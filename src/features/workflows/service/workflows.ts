@@ -3,6 +3,7 @@
  */
 import type { ParsedDocument } from '../../../config/document/parse.ts'
 import { parseDocumentOffThread } from '../../../config/document/thread.ts'
+import { requireConfirm } from '../../../model/consent.ts'
 import { nameOf } from '../../../model/identity/caller.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
@@ -40,7 +41,8 @@ import { mebibytes } from '../../../std/text/bytes.ts'
 /** How many of the latest runs a plan searches for observed durations. */
 const historyMax = 5000
 
-type Apply = { readonly name: string; readonly definition: string; readonly ifDigest?: string | undefined }
+type Change = { readonly name: string; readonly confirm?: boolean | undefined }
+type Apply = Change & { readonly definition: string; readonly ifDigest?: string | undefined }
 type Checked = { readonly compiled: CompiledWorkflow; readonly findWarnings: () => Promise<string[]> }
 type Shown = WorkflowView & { readonly definition: Record<string, unknown>; readonly yaml?: string }
 
@@ -56,7 +58,7 @@ export class WorkflowService {
   }
 
   async apply(
-    { name, definition: source, ifDigest }: Apply,
+    { name, definition: source, ifDigest, confirm }: Apply,
     { request, timeoutMs }: OperationContext,
   ): Promise<WorkflowView & { warnings: string[] }> {
     const { state } = this.#runtime.options
@@ -77,6 +79,10 @@ export class WorkflowService {
     }
     this.#refuseCollision(definition)
     this.#checkCapacityFor(name, text)
+    // Consent to the loss of memory would be of no use to a caller who has read another version.
+    const isStale = ifDigest !== undefined && ifDigest !== (state.tables.workflows.get(name)?.digest ?? 'none')
+    if (isStale) throw changedMeanwhile(name, ifDigest)
+    requireConfirm(confirm, this.#lostMemory(name, definition))
     const losses = this.#lossWarnings(definition, request)
     await this.#skipMissedFirings(name, timeoutMs)
     const { history, historyWarnings } = planHistory(this.#runtime.options, { ...workflow, isPaused }, request)
@@ -123,10 +129,15 @@ export class WorkflowService {
   #lossWarnings(definition: Definition, applier: RequestContext): string[] {
     const { name, webhook } = definition
     const isLost = webhook !== undefined && losesSecret(this.#runtime.tables.webhooks.get(name), applier)
-    const ofMemory = orphanWarnings(name, storedMemoryOf(this.#runtime.tables, name), memoryUseOf(definition))
+    const ofMemory = this.#lostMemory(name, definition)
     const hasReceived = (this.#runtime.tables.webhooks.get(name)?.secret ?? 'unset') !== 'unset'
     const ofKey = hasReceived ? changedKeyWarnings(this.#definitionOf(name), definition) : []
     return [...(isLost ? [lostSecretWarning(name)] : []), ...ofMemory, ...ofKey]
+  }
+
+  /** Without `next`, the workflow is deleted. */
+  #lostMemory(name: string, next?: Definition): string[] {
+    return orphanWarnings(name, storedMemoryOf(this.#runtime.tables, name), next && memoryUseOf(next))
   }
 
   /** As after any pause, a schedule that gets a principal again does not make up for the firings in between. */
@@ -248,7 +259,8 @@ export class WorkflowService {
     return { ...plan, warnings: [...warnings, ...new Set(obstacles)] }
   }
 
-  async delete(name: string, { timeoutMs }: OperationContext): Promise<{ deleted: boolean }> {
+  async delete({ name, confirm }: Change, { timeoutMs }: OperationContext): Promise<{ deleted: boolean }> {
+    requireConfirm(confirm, this.#lostMemory(name))
     if (await this.#runtime.options.state.propose('undefine', name, { timeoutMs })) return { deleted: true }
     throw new OperatingError('not-found', `workflow ${JSON.stringify(name)} not found`)
   }

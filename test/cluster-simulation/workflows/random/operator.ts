@@ -160,7 +160,7 @@ export class Operator {
     if (repeats === undefined) return
     this.retries.push({ at: this.#now, root: run.id })
     for (const { step } of repeats) this.consents.push({ at: this.#now, root: run.id, step: namesIn(step).at(-1) })
-    const warnings = (await this.ask('run.retry', request))?.warnings ?? []
+    const warnings = (await this.ask('run.retry', { ...request, confirm: repeats.length > 0 }))?.warnings ?? []
     const passed = /undone items again \((.*?)\)/.exec(warnings.join())?.[1].split(', ') ?? []
     for (const [task, id] of passed.map((item) => item.split(' of run ')))
       this.settled.push(pathOf(id === undefined ? run : this.runs.get(id), task))

@@ -38,7 +38,7 @@ export function handleAuthoring(
     return { versions: await historyOf(runtime, name), yaml: shown?.yaml }
   })
 
-  operations.register(workflowRollback, async ({ name, version: wanted, dryRun }, context) => {
+  operations.register(workflowRollback, async ({ name, version: wanted, dryRun, confirm }, context) => {
     const { runtime, workflows } = await servicesFor(context, [workflowApply])
     const { readVersion } = await import('./history.ts')
     const current = runtime.definitions.find(name)
@@ -62,7 +62,7 @@ export function handleAuthoring(
     // The registry passes it through every check of an apply, such as the trust rule.
     const applied = await operations.invoke(
       workflowApply,
-      { name, definition: yaml, ifDigest: current.digest },
+      { name, definition: yaml, ifDigest: current.digest, confirm },
       context,
     )
     return { ...applied, warnings: [...applied.warnings, ...ofWebhook, ...scheduleWarnings], restored: version }

@@ -1,6 +1,6 @@
 /** The operations with which an author goes back to an earlier version, and works with the data of a run. */
 import { z } from 'zod'
-import { consistency, timestamp } from '../../../../operations/fields.ts'
+import { confirm, consistency, timestamp } from '../../../../operations/fields.ts'
 import { defineOperation, type View } from '../../../../operations/operation.ts'
 import { onRun, runShow, workflowApply } from '../../api/operations.ts'
 
@@ -55,6 +55,7 @@ export const workflowRollback = defineOperation({
         .boolean()
         .optional()
         .describe('Change nothing, and return the current workflow with the warnings of `workflow.validate`.'),
+      confirm,
     }),
   output: () => workflowApply.output.extend({ restored: z.int() }),
   permission: 'operate',

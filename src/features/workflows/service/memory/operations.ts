@@ -1,6 +1,6 @@
 /** The operations on the memory of a workflow. */
 import { z } from 'zod'
-import { consistency, timestamp } from '../../../../operations/fields.ts'
+import { confirm, consistency, timestamp } from '../../../../operations/fields.ts'
 import { defineOperation } from '../../../../operations/operation.ts'
 import { workflowApply } from '../../api/operations.ts'
 
@@ -48,6 +48,7 @@ export const workflowForget = defineOperation({
       key: z.string().min(1).optional().describe('A list is written as JSON.'),
       run: z.string().min(1).max(256).optional().describe('Only the keys that a failure of this run has kept.'),
       accept: z.boolean().optional().describe('Drop nothing, and count the failed keys as done.'),
+      confirm,
     }),
   output: () =>
     z.object({

@@ -1,12 +1,14 @@
 /** Shows the memory of a workflow, and forgets it on request. */
 import type { z } from 'zod'
 import { callerKeys } from '../../../../model/identity/caller.ts'
+import { requireConfirm } from '../../../../model/consent.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import type { RequestContext } from '../../../../model/identity/principal.ts'
 import { redacted } from '../../../../model/secrets.ts'
 import type { OperationContext, View } from '../../../../operations/operation.ts'
 import { parseExact } from '../../../../std/json/exact-json.ts'
 import { shortList } from '../../../../std/text/short-list.ts'
+import { storedMemoryOf } from '../../core/memory/orphans.ts'
 import { keyText } from '../../definition/key.ts'
 import type { WorkflowRuntime } from '../runtime.ts'
 import { withheld } from '../../api/schemas.ts'
@@ -57,11 +59,15 @@ function runToRetry(tables: WorkflowTables, id: string): string | undefined {
 
 export async function forget(
   { tables, definitions, options: { state } }: WorkflowRuntime,
-  { name, step, key, run, accept = false }: z.output<typeof workflowForget.input>,
+  { name, step, key, run, accept = false, confirm }: z.output<typeof workflowForget.input>,
   { timeoutMs }: OperationContext,
 ): Promise<View<typeof workflowForget.output>> {
   definitions.find(name)
-  if (!accept && (step ?? key ?? run) === undefined) return state.propose('forgetMemory', name, { timeoutMs })
+  if (!accept && (step ?? key ?? run) === undefined) {
+    if (storedMemoryOf(tables, name) !== undefined)
+      requireConfirm(confirm, [`workflow ${name} forgets everything, so it handles every item again`])
+    return state.propose('forgetMemory', name, { timeoutMs })
+  }
   const idIn = (holder: string): string | undefined =>
     spellingsOf(key)
       .map((text) => keyId(name, holder, text))
