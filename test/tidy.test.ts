@@ -183,7 +183,7 @@ const importPattern =
  * with the CLI.
  */
 const dashboardImports =
-  /^import (?:type [^']*'[./]+(?:features\/[\w/-]+\/operations|operations\/operation)|[^']*'[./]+(?:model\/(?:call-route|shown-states|server\/(?:server-defaults|upload)|cluster\/verdict-rules)|features\/observability\/(?:usage\/report|calls\/gaps)|features\/security\/audit\/shown-outcome|features\/workflows\/base\/(?:step-kinds|verification)|features\/servers\/tool-history\/text|std\/same-value|std\/text\/(?:bytes|decode-text|duration|plural|progress)))\.ts'$/gm
+  /^import (?:type [^']*'[./]+(?:features\/[\w/-]+\/operations|operations\/operation)|[^']*'[./]+(?:model\/(?:call-route|consent|shown-states|server\/(?:server-defaults|upload)|cluster\/verdict-rules)|features\/observability\/(?:usage\/report|calls\/gaps)|features\/security\/audit\/shown-outcome|features\/workflows\/base\/(?:step-kinds|verification)|features\/servers\/tool-history\/text|std\/same-value|std\/text\/(?:bytes|decode-text|duration|plural|progress)))\.ts'$/gm
 
 function sourceFiles(folder: string): string[] {
   return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {

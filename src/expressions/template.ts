@@ -59,7 +59,10 @@ function compileString(text: string, compiler: TemplateCompiler): Render {
 
 /** The error for an expression whose null would become the word "null". It shows the expression with a default. */
 export function nullInText(source: string, cause = `${source.trim()} is null`): ValueError {
-  const value = /^[\w.?[\]"'-]+$/.test(source.trim()) ? source.trim() : `(${source.trim()})`
+  const written = source.trim()
+  const isPath = /^[\w.?[\]"'-]+$/.test(written)
+  // An optional cannot be compared with null.
+  const value = isPath ? (written.includes('?') ? `${written}.orValue(null)` : written) : `(${written})`
   return new ValueError(
     `the text would contain "null", because ${cause}; give a default, as in \${{ ${value} == null ? "none" : ${value} }}`,
   )

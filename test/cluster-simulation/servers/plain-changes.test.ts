@@ -95,7 +95,7 @@ it('finds no memory that the deletion of an ordinary workflow would lose', () =>
       await cluster.admin('PUT /workflows/w', { concurrency: { max: 1 }, ...definition })
       if (isRun) await cluster.admin('POST /workflows/w/runs?wait=true', {})
       const { consequences } = await cluster.admin('POST /changes/preview', { workflows: { w: null } })
-      await cluster.admin('DELETE /workflows/w')
+      await cluster.admin(`DELETE /workflows/w?confirm=${consequences.length > 0}`)
       return consequences
     }
     expect(await losses({ steps: { a }, remember: { n: '${{ 1 }}' } }, true)).toHaveLength(1)

@@ -24,7 +24,7 @@ it.each([
 ])('lets the answer %s decide', (state, keys) => {
   expect(keysOf(command, state)).toEqual(keys)
   expect(keysOf({ transport: command }, state)).toEqual(keys)
-  expect(keysOf({ url: 'u' }, state)).toEqual({})
+  expect(keysOf({ url: 'u' }, state)).toEqual(state === 'stateless' ? {} : { lostState: 'notify' })
 })
 
 it.each([
