@@ -138,7 +138,7 @@ it('pauses a run whose session was on a node that has died', () =>
     const { node } = (await shop.cluster.admin(`GET /runs/${id}`)).steps.first
     await shop.cluster.time.sleep(1000)
     shop.cluster.machine(node).kill()
-    shop.cluster.machine(node).start()
+    await shop.cluster.machine(node).start()
     await shop.cluster.time.sleep(30_000)
     expect((await shop.finish(id)).status).toBe('paused')
   }))

@@ -20,7 +20,10 @@ export class CallerCookies {
     let cookies = this.#jars.get(key)
     if (cookies === undefined) {
       cookies = new SessionCookies()
-      if (greet) cookies.fillWith(async (first) => void ((await greet(first)) || this.#jars.delete(key)))
+      if (greet)
+        cookies.fillWith(async (first) => {
+          if (!(await greet(first))) this.#jars.delete(key)
+        })
     }
     this.#jars.delete(key)
     this.#jars.set(key, cookies)
