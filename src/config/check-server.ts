@@ -78,6 +78,8 @@ function checkTransport(path: readonly string[], server: ServerConfig, source: S
     )
   for (const key of isStdio ? httpKeys : stdioKeys)
     if (isSet(key)) source.reject([...path, key], `does not apply to a server with ${target}; remove it`)
+  if (server.api && isSet('publicValues'))
+    source.reject([...path, 'publicValues'], "an HTTP API's results are masked, not blocked; use api.public")
   if (!isStdio && server.placement.users === 'spread')
     source.reject([...path, 'placement', 'users'], `a server with ${target} has no processes to spread; remove it`)
   if (isStdio && server.healthCheck.method === 'http')

@@ -120,6 +120,10 @@ export const serverSchema = z.strictObject({
     expected: 'a map of header names to single-line values',
     test: (value) => !/[\r\n\0]/.test(value),
   }),
+  publicValues: structure(z.array(z.string().min(1).max(200)).max(100).nullable().default(null), {
+    about: 'variables and credentials whose values are no secret, and may appear in results',
+    expected: 'a list of at most 100 names, for example [MAPBOX_PUBLIC_TOKEN]',
+  }),
   api: apiKey,
   forwardHeaders: forwardHeadersKey,
   identityHeaders: identityHeadersKey,

@@ -212,6 +212,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     onApiContact: wireApiOutages(parts),
     rootsOf: options.attach?.(parts, http)?.rootsOf,
     hasAuthentication: () => parts.access.isEnabled,
+    featureLevel: () => parts.cluster.state.featureLevel,
     ...wireCredentials(parts),
     rights,
     toolPins: wirePinning(parts),

@@ -5,6 +5,7 @@
  */
 import type { CallEffect } from '../../model/call-effect.ts'
 import { isToolError, jsonOf, resultOutcome } from '../protocol/results.ts'
+import { effectOfBlocked } from './blocked-secret.ts'
 import type { Outcome } from './call.ts'
 import { isLostStateRefusal } from './verdict.ts'
 
@@ -22,7 +23,7 @@ export function effectOfCall(outcome: Outcome): CallEffect {
     case 'result':
       return outcome.effect ?? (isToolError(outcome) ? 'none' : 'certain')
     case 'error':
-      return outcome.effect ?? 'none'
+      return outcome.effect ?? effectOfBlocked(outcome.error) ?? 'none'
     case 'not-sent':
     case 'rejected':
       return 'none'

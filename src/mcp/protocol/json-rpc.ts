@@ -65,6 +65,8 @@ export const rpcCodes = {
   overloaded: -31_004,
   /** An internal error in Quorate. The log has the details under the trace id. */
   nodeInternalError: -31_005,
+  /** The call ran, and what the server sent contains a team's secret. */
+  secretBlocked: -31_006,
 } as const
 
 export function requestText(id: number, method: string, params: JsonText): string {

@@ -19,6 +19,7 @@ import { ClientTasks } from './connection/client-tasks.ts'
 import { Clients } from './connection/clients.ts'
 import { rootsFor, type RootsProviders } from './connection/roots.ts'
 import { ServerRequests } from './connection/server-requests.ts'
+import { secretFinders } from './secret-finder.ts'
 import { defaultLimits, type UpstreamLimits } from './limits.ts'
 import type { Programs } from './programs.ts'
 import type { Accounts, ConnectionCredentials } from './server/accounts.ts'
@@ -59,7 +60,7 @@ export type Launch = ConnectionCredentials &
 
 /** What the connections need from the node's features. */
 export type ConnectionProviders = Pick<ServerOptions, 'toolPins' | 'notifyStream' | 'processes' | 'rights'> &
-  RootsProviders & { readonly accounts?: Accounts }
+  RootsProviders & { readonly accounts?: Accounts; readonly featureLevel?: () => number }
 
 /** Where the connections get their settings, and report to. */
 export type ConnectionOwner = Pick<
@@ -131,8 +132,11 @@ export class Upstreams {
       confine,
       locate,
     }
-    const connect = (credentials: ConnectionCredentials): ConnectionOptions =>
-      connectionOptions(credentials, { ...host, isOwnAccount: isPersonal(server) })
+    const finderFor = secretFinders(server, this.programs.env, providers.featureLevel)
+    const connect = (credentials: ConnectionCredentials): ConnectionOptions => ({
+      ...connectionOptions(credentials, { ...host, isOwnAccount: isPersonal(server) }),
+      findSecret: finderFor(credentials.tokens),
+    })
     const options = {
       ...common,
       ...owner,

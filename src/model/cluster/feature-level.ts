@@ -128,6 +128,8 @@ export const levelOf = {
   storedAuditArguments: 14,
   /** A version of a workflow records that a null in a text is an error. */
   nullInText: 14,
+  /** A result with a team's secret is blocked, unless `publicValues` names that. */
+  blockedSecrets: 14,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -73,9 +73,13 @@ export const passwordsInCommand: typeof secretsInCommand = (args, env) => {
 /** Servers also print one line of a PEM key, a token without its scheme, and a password without its URL or user. */
 export function withParts(value: string): string[] {
   const lines = value.split('\n').map((line) => line.trim().replace(/^(?:Bearer|Basic|Token) +/i, ''))
-  const basic = Buffer.from(/^Basic +(\S+)$/i.exec(value)?.[1] ?? '', 'base64').toString()
-  const password = basic.slice(basic.indexOf(':') + 1)
-  return [value, ...lines, ...loginSecrets(basic.split(':', 1)[0] ?? '', password), ...embeddedSecrets(value)]
+  return [value, ...lines, ...basicSecrets(value), ...embeddedSecrets(value)]
+}
+
+/** What a header of Basic authentication encodes. */
+export function basicSecrets(header: string): string[] {
+  const login = Buffer.from(/^Basic +(\S+)$/i.exec(header)?.[1] ?? '', 'base64').toString()
+  return loginSecrets(login.split(':', 1)[0] ?? '', login.slice(login.indexOf(':') + 1))
 }
 
 /** Many APIs take their key as the user, with no password or a placeholder such as `X` or `x-oauth-basic`. */
@@ -112,6 +116,13 @@ export function urlCredentials(url: string): string[] {
   ])
 }
 
+/** The password of each URL in a text: as it is written, decoded, and as a request's header encodes it. */
+export function urlPasswords(text: string): string[] {
+  const written = Array.from(text.matchAll(/:\/\/[^:/@\s]*:([^/\s]+)@/g), ([, password = '']) => password)
+  const encoded = written.length === 0 ? undefined : basicAuthorization(text)?.slice('Basic '.length)
+  return [...written, ...written.map(unescaped), ...(encoded === undefined ? [] : [encoded])]
+}
+
 /** Equals `unescape` of `node:querystring`, also for invalid escapes, because the result names sandbox homes. */
 function unescaped(text: string): string {
   try {
@@ -123,17 +134,22 @@ function unescaped(text: string): string {
 }
 
 /** The secrets inside a query, a connection string or a JSON document. */
-function assignedSecrets(text: string, isSecret = isSecretName): string[] {
+export function assignedSecrets(text: string, isSecret = isSecretName): string[] {
   const pairs = text.matchAll(/(?<![\w.-])([\w.-]{1,64})(?:=([^&;#\s]+)|"\s*:\s*"((?:[^"\\]|\\.)*)")/g)
   return [...pairs].flatMap(([, name = '', plain, quoted]) => (isSecret(name) ? [plain ?? quoted ?? ''] : []))
 }
 
 /** The values of `--token VALUE`, `--token=VALUE`, `TOKEN=VALUE` and `X-Api-Key: VALUE`. */
 export function secretArguments(args: readonly string[]): string[] {
+  return namedArguments(args).flatMap(([name, value]) => (isSecretName(name) ? [value] : []))
+}
+
+/** The arguments of those forms, whatever their names. */
+export function namedArguments(args: readonly string[]): (readonly [name: string, value: string])[] {
   return args.flatMap((arg, at) => {
     const [, name, value = args[at + 1]] =
       /^--?([\w.-]+)(?:=(.*))?$/s.exec(arg) ?? /^([\w.-]+)[=:]\s*(.*)$/s.exec(arg) ?? []
-    return name !== undefined && value !== undefined && isSecretName(name) ? [value] : []
+    return name !== undefined && value !== undefined ? [[name, value] as const] : []
   })
 }
 

@@ -66,6 +66,8 @@ export type ConfiguredServer = {
   /** The headers of a client's request that an HTTP server receives. */
   readonly forwardHeaders?: ForwardHeaders | null
   readonly identityHeaders?: Readonly<Record<string, IdentityField>> | null
+  /** The variables and credentials whose values do not block a result; see secrets/team.ts. */
+  readonly publicValues?: readonly string[] | null
   /** Set if `link` or `endpoints` refer to stored credentials. */
   readonly credentials?: CredentialUse
   /** The values of its `${credential:NAME}` references, on a node that is about to run it. */

@@ -46,6 +46,7 @@ export const serverKeys = {
   url: code,
   endpoints: code,
   headers: code,
+  publicValues: { ...code, level: 14 },
   sandbox: {
     ...code,
     level: 3,

@@ -243,7 +243,7 @@ function decode(text: string, escaping: Escaping): string {
 }
 
 /** Equals `decode` with the second escaping, at a cost that does not depend on the number of escapes. */
-function withoutJsonEscapes(text: string): string {
+export function withoutJsonEscapes(text: string): string {
   const units = new Uint16Array(text.length)
   let length = 0
   for (let at = 0; at < text.length;) {

@@ -1,3 +1,4 @@
+import { effectOfBlocked } from '../../../mcp/calls/blocked-secret.ts'
 import { asJsonText, jsonScalarAt } from '../../../std/json/json-text.ts'
 import type { JsonText } from '../../../std/json/json-text.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -66,6 +67,7 @@ function withinLength(message: string): string {
 function serverError(said: JsonText): OperatingError {
   const code = jsonScalarAt(said, 'code')
   const message = jsonScalarAt(said, 'message')
+  if (effectOfBlocked(said) !== null) return new OperatingError('server-failed', String(message), { said })
   const what = typeof code === 'number' ? `error ${code}` : 'an error'
   const detail = typeof message === 'string' ? `: ${JSON.stringify(withinLength(message))}` : ''
   return new OperatingError('server-failed', `the server returned ${what}${detail}`, { said })

@@ -8,6 +8,7 @@ import type { Call, Caller, Calls } from '../../../mcp/calls/call.ts'
 import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { effectOfBlocked } from '../../../mcp/calls/blocked-secret.ts'
 import { findTool, unavailableOwnerHint } from '../../../mcp/routing/name-lookup.ts'
 import type { McpCaller } from '../../../operations/operation.ts'
 import type { WaitLimits } from './starting-owners.ts'
@@ -69,8 +70,11 @@ export class ToolCalls {
       case 'result':
         if (outcome.effect !== undefined) mcp?.keepEffect?.(outcome.effect)
         return { kind: 'result', result: jsonOf(outcome) }
-      case 'error':
+      case 'error': {
+        const effect = effectOfBlocked(outcome.error)
+        if (effect !== null) mcp?.keepEffect?.(effect)
         return { kind: 'error', error: outcome.error }
+      }
       case 'not-sent':
       case 'rejected':
       case 'unknown':

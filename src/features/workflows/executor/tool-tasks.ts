@@ -2,6 +2,7 @@
  * Follows a tool call that its server runs as an MCP task: the server returns an id, and is polled for the result. The
  * older (`legacy`) and the newer (`modern`) versions of MCP do this differently.
  */
+import { effectOfBlocked } from '../../../mcp/calls/blocked-secret.ts'
 import type { Outcome } from '../../../mcp/calls/call.ts'
 import { continuationOf } from '../../../mcp/calls/stateless.ts'
 import { rpcCodes, rpcError } from '../../../mcp/protocol/json-rpc.ts'
@@ -80,6 +81,11 @@ export async function followTask(task: ToolTask, timeoutMs: number | null, ports
         if (answer.kind === 'result' || isDismissed) return answer
         if (status === 'failed') return answer.kind === 'error' && message === undefined ? answer : ended('failed')
       }
+    }
+    if (answer.kind === 'error' && effectOfBlocked(answer.error) !== null) {
+      // The task may still be running, if its status was blocked.
+      await cancel()
+      return answer
     }
     const problem = problemOf(answer)
     const isForgotten = answer.kind === 'error' && isAboutUnknownTask(answer.error)

@@ -1,4 +1,4 @@
-/** Reads what a server sends on one connection, masks its secrets, and passes each message to its recipient. */
+/** Reads what a server sends on one connection, masks or blocks its secrets, and passes each message to its recipient. */
 import { asJsonText } from '../../../std/json/json-text.ts'
 import type { Call } from '../../calls/call.ts'
 import {
@@ -15,6 +15,7 @@ import { LogBudget } from '../../../process/child/log-budget.ts'
 import type { InFlightCall, Requests } from './requests.ts'
 import { isListing, maskFailure, maskListing, maskMessage } from './mask-message.ts'
 import { rootsResponse } from './roots.ts'
+import { SecretBarrier } from './secret-barrier.ts'
 import { wholeText, type RawMessage } from '../../../std/json/large-json.ts'
 import { jsonOf, resultOutcome } from '../../protocol/results.ts'
 import type { ConnectionOptions, McpConnection } from './mcp-connection.ts'
@@ -37,6 +38,7 @@ export class IncomingMessages {
   readonly #requests: Requests
   readonly #ended: AbortSignal
   readonly #malformedBudget: LogBudget
+  readonly #barrier: SecretBarrier | undefined
   #malformedCount = 0
   #responses = 0
 
@@ -46,6 +48,7 @@ export class IncomingMessages {
     this.#link = link
     this.#requests = requests
     this.#ended = ended
+    this.#barrier = options.findSecret && new SecretBarrier(options.findSecret, options, { link, requests })
     this.#malformedBudget = new LogBudget(options.clock, options.limits.logLinesPerSecond)
   }
 
@@ -55,8 +58,13 @@ export class IncomingMessages {
   }
 
   receive(text: RawMessage, requestId: number | null, retryAfterMs?: number): void {
-    for (const message of readServerMessages(text, requestId !== null))
-      this.#onMessage(this.#masked(message, requestId), text, requestId, retryAfterMs)
+    for (const sent of readServerMessages(text, requestId !== null)) {
+      const message = this.#barrier === undefined ? sent : this.#barrier.check(sent, requestId)
+      if (message === null) continue
+      // The node's own error needs no mask, which could hide the name of a variable in it.
+      const isOwnError = message !== sent && message.kind === 'error'
+      this.#onMessage(isOwnError ? message : this.#masked(message, requestId), text, requestId, retryAfterMs)
+    }
   }
 
   failed(requestId: number, failure: LinkFailure): void {

@@ -21,22 +21,26 @@ import { secretsInHeaders } from '../../../model/secrets.ts'
 
 /**
  * Masks a server's secrets in its diagnostics: errors, failed results, log messages and progress. This happens as they
- * arrive, so clients, run history and backups never get them. Successful results are data and stay exact.
+ * arrive, so clients, run history and backups never get them. Successful results are data, and are never
+ * changed; see secret-barrier.ts.
  */
 export function maskMessage(message: ServerMessage, secrets: KnownSecrets | undefined): ServerMessage {
-  if (secrets === undefined || secrets.isEmpty) return message
+  if (secrets === undefined || secrets.isEmpty || !isDiagnostic(message)) return message
   if (message.kind === 'error') return { ...message, error: maskJson(message.error, secrets) ?? withheldError }
   if (message.kind === 'result')
-    return isFailure(resultOutline(message))
-      ? { kind: 'result', id: message.id, result: maskJson(message.result, secrets) ?? withheldResult }
-      : message
-  if (message.kind !== 'notification' || !diagnostics.has(message.method)) return message
+    return { kind: 'result', id: message.id, result: maskJson(message.result, secrets) ?? withheldResult }
+  if (message.kind !== 'notification') return message
   const range = message.members.get('params')
   if (range === undefined) return message
   const params = sliceJson(message.text, range)
   const masked = maskJson(params, secrets)
   if (masked === null) return { kind: 'rubbish' }
   return masked === params ? message : (readServerMessages(replaceJson(message.text, range, masked))[0] ?? message)
+}
+
+export function isDiagnostic(message: ServerMessage): boolean {
+  if (message.kind === 'result') return isFailure(resultOutline(message))
+  return message.kind === 'error' || (message.kind === 'notification' && diagnostics.has(message.method))
 }
 
 /** The methods whose results describe the server, instead of returning its data. */

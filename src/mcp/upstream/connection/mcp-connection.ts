@@ -10,6 +10,7 @@ import { errorCodeOf, type ServerNotification, type ServerRequest } from '../../
 import { rpcError, errorText, notificationText } from '../../protocol/json-rpc.ts'
 import type { UpstreamLimits } from '../limits.ts'
 import type { Mask } from '../mask.ts'
+import type { FindSecret } from '../secret-finder.ts'
 import type { CallerRights } from './caller-rights.ts'
 import type { Link, LinkEnd, LinkEvents } from './link.ts'
 import type { ListReply } from '../listings/listings.ts'
@@ -52,6 +53,8 @@ export type ConnectionOptions = {
   readonly transit?: Transit | undefined
   /** Masks secrets in the server's output. */
   readonly mask: Mask
+  /** Set if the server has secrets of its team. */
+  readonly findSecret?: FindSecret | undefined
   readonly audience: Audience
   readonly serverRequests: ServerRequests
   /** Where the refusals of a sandbox are recorded. */

@@ -201,6 +201,12 @@ export class Requests {
     return true
   }
 
+  /** Ends the event stream that a message belongs to. */
+  failStream(message: string, streamId: number | null, error: JsonText): void {
+    const stream = this.#streamOf(message, streamId)
+    if (stream !== undefined) this.#abandon(stream, cancelParams(stream.id, null), () => ({ kind: 'error', error }))
+  }
+
   #streamOf(message: string, streamId: number | null): Pending | undefined {
     const pending = this.#pending.get(streamId ?? subscriptionIdOf(message))
     return pending?.method === eventMethods.stream ? pending : undefined
