@@ -40,12 +40,15 @@ registry:
   # Without --config, "dev" chooses sandboxed if this machine has a sandbox.
   allowCommands: false
 
-# Entries from Claude Desktop, Cursor, VS Code and other clients work here as they are. See docs/servers/add.md.
+# The format is that of Claude Desktop, Cursor, VS Code and other clients. With authentication, a command serves only
+# admins until its entry says whether it has a sandbox, and whose data it keeps: with isolation, volume or an exclusive
+# placement. These demos have no sandbox, so that they also run on macOS. See docs/servers/add.md.
 mcpServers:
   # Without a placement, every node runs a replica. This server keeps no state, so any replica can take any call.
   dice:
     command: node
     args: [dist/demo/dice.js]
+    sandbox: false
     isolation: shared
     affinity: none
     # A call that loses its node is repeated on another.
@@ -56,6 +59,9 @@ mcpServers:
     type: stdio
     command: node
     args: [dist/demo/files.js, ./data/sandbox]
+    sandbox: false
+    # All users share one process, and see the same files.
+    isolation: shared
     placement:
       where: { node: n1 }
 
@@ -63,6 +69,7 @@ mcpServers:
   sql:
     command: node
     args: [dist/demo/sql.js, '${QUORATE_VOLUME}/shop.db']
+    sandbox: false
     # A replicated directory, which keeps the rows when their node is lost. See docs/servers/volumes.md.
     volume: true
     # Another node can take over after this time.

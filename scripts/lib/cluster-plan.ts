@@ -5,6 +5,7 @@
 import { randomBytes } from 'node:crypto'
 import { mkdir, writeFile } from 'node:fs/promises'
 import path from 'node:path'
+import { withCompleteEntries } from './complete-entries.ts'
 import { freePorts } from './free-ports.ts'
 
 /** One server as in `mcpServers`; without `placement.where` it runs on every node. */
@@ -95,7 +96,7 @@ export async function planCluster(options: PlanOptions): Promise<NodePlan[]> {
       node: { ...options.config?.['node'], id, dataDir: plan.dataDir, labels: options.labels?.[id] ?? {} },
       listen,
       ...(isFronted ? { advertise } : {}),
-      mcpServers: options.servers,
+      mcpServers: withCompleteEntries(options.servers),
     }
     // JSON is YAML.
     await writeFile(plan.configFile, `${JSON.stringify(config, null, 2)}\n`)

@@ -1,6 +1,8 @@
 /** Rules that span the keys of a server, or several servers. */
 import type { ConfiguredServer } from '../model/server/configured-server.ts'
 import { groupsMax } from '../model/server/group-limits.ts'
+import { completionsOf } from '../model/server/incomplete-entry.ts'
+import { isObject } from '../std/is-object.ts'
 import { isServerName, reservedServerNames } from '../model/ids.ts'
 import { checkPersonalServer } from './credential-references.ts'
 import { legalServerName } from './dialects/normalize.ts'
@@ -11,7 +13,7 @@ import type { OrchestrationConfig } from './sections/orchestration.ts'
 import { checkPackage } from './sections/package.ts'
 import { checkServerTls } from './sections/server-tls.ts'
 import { checkVolume } from './sections/volume.ts'
-import { writesTimeoutMax, type ServerConfig } from './server-schema.ts'
+import { completions, writesTimeoutMax, type ServerConfig } from './server-schema.ts'
 import type { Source } from './source.ts'
 import { valueAt } from './values.ts'
 import { checkApi } from './sections/http-api.ts'
@@ -49,6 +51,14 @@ export function checkServer(name: string, server: ServerConfig, defaults: Orches
   checkCallerHeaders(path, server, source)
   checkCapabilities(path, server, source)
   checkFallback(name, server, source)
+}
+
+/** Only for a node's own configuration, because an entry that is added gets defaults. */
+export function markIfIncomplete(name: string, server: ServerConfig, source: Source): void {
+  const [values, written] = [source.values, source.written].map((tree) => valueAt(tree, ['mcpServers', name]))
+  if (server.command === null || !isObject(values)) return
+  const keys = completionsOf(values, isObject(written) ? written : values)
+  if (keys !== null) server[completions] = keys
 }
 
 function checkFallback(name: string, { fallback }: ServerConfig, source: Source): void {

@@ -5,7 +5,7 @@ import { isLoopbackHost, isWildcardHost, parseAddress } from '../model/addresses
 import { labelLengthMax, labelsMax } from '../model/cluster/label-limits.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { ordinalOf } from '../model/cluster/pod-names.ts'
-import { checkServer } from './check-server.ts'
+import { checkServer, markIfIncomplete } from './check-server.ts'
 import { joinsByLink } from './origin.ts'
 import type { Config } from './schema.ts'
 import type { Source } from './source.ts'
@@ -52,8 +52,10 @@ export function checkConfig(config: Config, source: Source): void {
       ['gossip', 'probeTimeoutMs'],
       `${probeTimeoutMs} ms leaves no time for indirect probes within the probe interval of ${probeIntervalMs} ms; use about half of the interval`,
     )
-  for (const [name, server] of Object.entries(config.mcpServers))
+  for (const [name, server] of Object.entries(config.mcpServers)) {
     checkServer(name, server, config.orchestration, source)
+    markIfIncomplete(name, server, source)
+  }
 }
 
 /** Labels are replicated in the member directory, which limits their size. */

@@ -15,6 +15,7 @@ import {
   type UserPlacement,
 } from '../model/server/configured-server.ts'
 import { isServerName } from '../model/ids.ts'
+import type { Completions } from '../model/server/incomplete-entry.ts'
 import type { ServerKey, serverKeys } from '../model/server/server-keys.ts'
 import {
   amount,
@@ -267,9 +268,13 @@ export const serverSchema = z.strictObject({
 /** Marks an entry that sets `timeoutMaxMs` itself. It is a symbol, so that no printed configuration shows it. */
 export const writesTimeoutMax = Symbol('writesTimeoutMax')
 
+/** Set on the incomplete entry of a command, with the keys that would complete it. */
+export const completions = Symbol('completions')
+
 export type ServerConfig = Classified<z.output<typeof serverSchema>> & {
   [writesTimeoutMax]?: true
   [writingTools]?: string[]
+  [completions]?: Completions
 }
 
 /** A compile error here names a key that `model/server/server-keys.ts` lacks, or one that only that table has. */

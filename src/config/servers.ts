@@ -1,5 +1,6 @@
 import { isolatedProcesses, type ConfiguredServer } from '../model/server/configured-server.ts'
 import { withCredentialUse } from '../model/server/credential-references.ts'
+import type { IncompleteEntry } from '../model/server/incomplete-entry.ts'
 import { balancingOf } from '../model/server/routing-policy.ts'
 import { spreadsUsers } from '../model/server/sharing.ts'
 import { compareIds, isServerName } from '../model/ids.ts'
@@ -9,7 +10,7 @@ import { enforcedFilters } from './sections/capabilities.ts'
 import type { OrchestrationConfig } from './sections/orchestration.ts'
 import { packageSettingsOf } from './sections/package.ts'
 import { tlsSettingsOf } from './sections/server-tls.ts'
-import { writesTimeoutMax, type ServerConfig, type ServerType } from './server-schema.ts'
+import { completions, writesTimeoutMax, type ServerConfig, type ServerType } from './server-schema.ts'
 import { apiSettingsOf, writingTools } from './sections/http-api.ts'
 
 /** Converts the servers of a configuration to their runnable form, for one node or for all. */
@@ -38,6 +39,14 @@ export function allServersOf(config: Config): readonly ConfiguredServer[] {
   return configuredServers(config, () => true)
 }
 
+/** The enabled commands that serve only admins where there is authentication. */
+export function incompleteEntriesOf({ mcpServers }: Pick<Config, 'mcpServers'>): IncompleteEntry[] {
+  return Object.entries(mcpServers).flatMap(([name, server]: [string, ServerConfig]) => {
+    const keys = server[completions]
+    return server.disabled || keys === undefined ? [] : [{ name, completions: keys }]
+  })
+}
+
 function configuredServers(config: Config, isWanted: (server: ServerConfig) => boolean): readonly ConfiguredServer[] {
   return Object.entries(config.mcpServers)
     .filter(([, server]) => !server.disabled && isWanted(server))
@@ -60,6 +69,7 @@ export function resolveServer(name: string, server: ServerConfig, defaults: Orch
     tls: _tls,
     api: _api,
     [writingTools]: _writingTools,
+    [completions]: _completions,
     disabled: _disabled,
     [writesTimeoutMax]: asksForProgress,
     ...settings

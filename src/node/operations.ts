@@ -11,7 +11,7 @@ import { handleOpenApi } from '../api/http/openapi.ts'
 import { wireBackup } from './cluster/backup.ts'
 import type { Parts } from './parts.ts'
 import { adminExpiryWarnings } from '../features/security/access/admin-expiry.ts'
-import { unsandboxedWarnings } from '../features/security/access/core/unsandboxed-servers.ts'
+import { incompleteEntryWarnings, type IncompleteEntry } from '../model/server/incomplete-entry.ts'
 import { issuerWarnings } from '../features/security/access/issuer-watch.ts'
 import { auditWarnings } from '../features/security/audit/warnings.ts'
 import { SettingDifferences } from '../features/cluster/node-reports/setting-differences.ts'
@@ -156,6 +156,8 @@ function nodeStatus(
   const members = (): NodeId[] => parts.cluster.state.members().map(({ node }) => node)
   const stateOf = (node: NodeId): ReadonlyMap<string, string> => peers.gossip.published(node).state
   const isPresent = (node: NodeId): boolean => node === parts.node || peers.reachable(node)
+  const incompleteEntries = (): IncompleteEntry[] =>
+    [...parts.servers.registry.entries.values()].flatMap(({ incomplete = [] }) => incomplete)
   return new NodeStatus({
     ...parts,
     checks: consensus.checks,
@@ -172,13 +174,7 @@ function nodeStatus(
       ...logTimeWarnings(parts.cluster.state.logTime - parts.clock.now()),
       ...featureWarnings(),
       ...adminExpiryWarnings(parts.access.policies, parts.clock.now()),
-      ...unsandboxedWarnings({
-        policy: parts.access.policies.current,
-        hasHook: parts.access.policies.hasHook,
-        servers: [...parts.servers.registry.entries.values()].flatMap((entry) => (entry.disabled ? [] : entry.policy)),
-        catalog: parts.catalog.current(),
-        sandboxProblem: parts.servers.registry.sandboxProblemOf(parts.node),
-      }),
+      ...(parts.access.isEnabled ? incompleteEntryWarnings(incompleteEntries()) : []),
       ...auditWarnings(members(), stateOf),
       ...issuerWarnings(parts.access.policies.current, members().filter(isPresent), stateOf),
       ...(isLevelSettled(parts) ? consensus.levels.warnings() : []),

@@ -141,7 +141,9 @@ function troubles(view: Row): Pair[] {
     rows.push(['quarantine', quarantineText(objectOf(quarantine))])
   if (diskFull === true)
     rows.push(['disk', 'full: this node rejects writes as leader and may fall behind as follower; free disk space'])
-  if (Array.isArray(view['warnings'])) rows.push(...view['warnings'].map((text) => ['warning', String(text)] as const))
+  // The further lines of a warning are keys to paste.
+  for (const text of Array.isArray(view['warnings']) ? view['warnings'] : [])
+    for (const [at, line] of String(text).split('\n').entries()) rows.push([at === 0 ? 'warning' : '', line])
   for (const alert of listOf(view, 'alerts'))
     rows.push(['alert', `${fieldText(alert, 'rule')} ${fieldText(alert, 'subject')}: ${fieldText(alert, 'message')}`])
   return rows

@@ -46,6 +46,10 @@ export type Catalog = {
    * Finds a matching server that is defined but has no replica, and so is not in `servers`. Only for error messages.
    */
   readonly findAbsent?: (matches: (server: string) => boolean) => AbsentServer | undefined
+  /** The servers with an incomplete entry in a node's file. Undefined if there is none, or that rule is not in force. */
+  readonly adminsOnly?: ReadonlySet<ServerName>
+  /** In the catalog of a caller who is no admin: those of them that it could otherwise use. Only for error messages. */
+  readonly hidden?: readonly ServerCatalog[]
   /**
    * Set on the catalog of a caller who has lists of its own for some servers; see `overlaidCatalog`. A server for which
    * `affects` is false has the same entries and public names as in `shared`.
@@ -201,6 +205,7 @@ export function overlaidCatalog(shared: Catalog, offers: ReadonlyMap<ServerName,
   const combined = making.combined.overlaid(own)
   return Object.assign(catalogOf(new Map([...making.parts, ...own]), combined), {
     overlay: { shared, affects: (server: ServerName) => combined.affected.has(server) },
+    ...(shared.adminsOnly && { adminsOnly: shared.adminsOnly }),
     ...(shared.findAbsent && { findAbsent: shared.findAbsent }),
   })
 }

@@ -3,6 +3,7 @@
  * because the server may be starting, down, or personal.
  */
 import type { ServerName } from '../../model/ids.ts'
+import { incompleteEntryRefusal } from '../../model/server/incomplete-entry.ts'
 import { toJsonText } from '../../std/json/json-text.ts'
 import type { Catalog, CatalogScope, ServerCatalog } from './catalog.ts'
 import type { ListingEntry } from './listing.ts'
@@ -68,6 +69,11 @@ export function choiceHint({ choice }: CatalogScope): string {
   return ` (this client has chosen only the servers ${choice.servers.join(', ')}; "quorate connect --servers" changes that)`
 }
 
+/** The server that may have the name, among those that an incomplete entry hides from the caller. */
+export function hiddenOwner({ hidden }: Pick<Catalog, 'hidden'>, { list, name }: Omit<UnknownName, 'scope'>): ServerName | undefined {
+  return hidden?.find((own) => name.startsWith(`${own.server}__`) || own[list].find(name) !== undefined)?.server
+}
+
 const stateTexts = {
   starting: 'is still starting',
   failed: 'has failed',
@@ -75,8 +81,10 @@ const stateTexts = {
   disabled: 'is disabled',
 }
 
-/** A suffix for the "unknown tool" error that names a possible owner that is not ready, or ''. */
-export function unavailableOwnerHint(catalog: Pick<Catalog, 'servers' | 'findAbsent'>, unknown: UnknownName): string {
+/** A suffix for the "unknown tool" error that names a possible owner that is hidden or not ready, or ''. */
+export function unavailableOwnerHint(catalog: Pick<Catalog, 'servers' | 'findAbsent' | 'hidden'>, unknown: UnknownName): string {
+  const hidden = hiddenOwner(catalog, unknown)
+  if (hidden !== undefined) return ` (${incompleteEntryRefusal(hidden)})`
   const chosen = unknown.scope.choice?.servers
   if (chosen && !chosen.some((server) => unknown.name.startsWith(`${server}__`))) return choiceHint(unknown.scope)
   const owner =

@@ -130,6 +130,8 @@ export const levelOf = {
   nullInText: 14,
   /** A result with a team's secret is blocked, unless `publicValues` names that. */
   blockedSecrets: 14,
+  /** With authentication, a command in a node's file serves only admins until its entry is complete. */
+  completeEntries: 14,
 } as const
 
 /** What a node announces in its handshake. The first release sends neither field. */

@@ -41,7 +41,7 @@ export function teamSecretsOf(server: Definition, nodeEnv: Environment): TeamSec
 
   return [...Map.groupBy(found, ({ value }) => value)].flatMap(([value, same]) => {
     if (!mayBeSecret(value)) return []
-    const holders = credentials.filter((each) => each.value.includes(value))
+    const holders = credentials.filter((each) => each.value.includes(value) || urlPasswords(each.value).includes(value))
     const sources = [...holders, ...same].map(({ source }) => source)
     const isPublic = sources.some(({ name }) => server.publicValues?.includes(name))
     return isPublic ? [] : sources.slice(0, 1).map((source) => ({ value, source }))

@@ -63,7 +63,7 @@ export function wireQueries(
       const grants = access.grantsOf(context.request)
       const visible = access.catalog(context.request).servers
       const readsResources = grants.role.resources.length > 0
-      const passesFilter = (name: string): boolean => access.filter?.(context.request.principal)?.allows(name) ?? true
+      const passesFilter = (name: string): boolean => access.passesFilters(context.request, name)
       return sourcesOf(parts.storedCredentials.listings.catalogOf(context.request), servers.registry.entries)
         .filter(({ name }) => visible.has(name) || (grants.mentions(name) && passesFilter(name)))
         .filter(({ name }) => !ports.unmounted(context).includes(name))

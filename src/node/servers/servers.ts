@@ -34,7 +34,8 @@ import { userVolumesState } from '../../features/servers/volumes/per-user/state.
 import { serveChangedEntries } from '../../features/servers/management/changed-entries.ts'
 import type { StoredVolumes } from '../../features/servers/management/volume-warnings.ts'
 import { ignoreRefusal } from '../../mcp/calls/ignore-refusal.ts'
-import type { NodeId } from '../../model/ids.ts'
+import { levelOf } from '../../model/cluster/feature-level.ts'
+import type { NodeId, ServerName } from '../../model/ids.ts'
 import { ReconcileLoop } from '../../state/reconcile-loop.ts'
 import type { Parts } from '../parts.ts'
 import { usageSharePorts } from '../observability/usage.ts'
@@ -66,6 +67,7 @@ export function startServers(
 ): void {
   const { node, generation, consensus, cluster, draining, reloader, stops } = parts
   const { registry, placement, runner } = parts.servers
+  followIncompleteEntries(parts)
   // The stored state may say that a server is disabled or placed elsewhere.
   void consensus.regained.then(() => stops.isRunning || runner.start())
   consensus.onNews(() => runner.replicasChanged())
@@ -92,6 +94,19 @@ export function startServers(
   startScheduler(parts)
   recordTools(parts)
   serveOperations(parts)
+}
+
+/** Tells the catalog which servers serve only admins. */
+function followIncompleteEntries({ servers: { registry }, catalog }: Parts<'catalog' | 'servers'>): void {
+  const incomplete = new Set<ServerName>()
+  const update = (names: Iterable<string>): void => {
+    for (const name of names)
+      if (registry.entries.get(name)?.incomplete) incomplete.add(name as ServerName)
+      else incomplete.delete(name as ServerName)
+    catalog.setAdminsOnly(registry.state.featureLevel >= levelOf.completeEntries ? incomplete : new Set())
+  }
+  registry.onChange((changes) => update(changes.map(({ name }) => name)))
+  update(registry.entries.keys())
 }
 
 function recordTools({ node, catalog, servers, stops, clock, random, log }: Parts<'catalog' | 'servers'>): void {

@@ -187,10 +187,6 @@ const alertCauses = {
 }
 
 const warningCauses: [RegExp, (stage: Stage) => boolean][] = [
-  [
-    /run without a sandbox/,
-    ({ plan }) => plan.servers.some(({ transport, sandbox }) => transport === 'stdio' && !sandbox),
-  ],
   [/feature level/, ({ plan }) => plan.heldAt !== null],
   [/even number of voters/, after(...outages, 'members')],
   [

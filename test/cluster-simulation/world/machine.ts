@@ -2,6 +2,7 @@
  * One machine of the simulated cluster. Its disk and clock outlive the runs of its node, which `start` makes with
  * `startNode`.
  */
+import { withCompleteEntries } from '../../../scripts/lib/complete-entries.ts'
 import { loadConfigObject } from '../../../src/config/load.ts'
 import { formatAddress } from '../../../src/model/addresses.ts'
 import { readLauncherCommand } from '../../../src/model/server/launcher-command.ts'
@@ -97,7 +98,11 @@ export class Machine {
   async start(): Promise<void> {
     if (this.isRunning) return
     const process = (this.process = new NodeProcess(this.time, this))
-    const load = () => loadConfigObject(this.config, { env: { MACHINE: this.id } })
+    const load = () => {
+      const { mcpServers } = this.config
+      const file = { ...this.config, ...(mcpServers && { mcpServers: withCompleteEntries(mcpServers) }) }
+      return loadConfigObject(file, { env: { MACHINE: this.id } })
+    }
     const loaded = load()
     const ended = new Promise<void>((resolve) => void process.onEnd(resolve))
     const end = (why): void => {

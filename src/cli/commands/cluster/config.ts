@@ -6,8 +6,9 @@ import type { Command } from 'commander'
 import { priorityWarnings } from '../../../config/check-server.ts'
 import { exampleSecret, hasCredentials } from '../../../config/check.ts'
 import type { Config } from '../../../config/schema.ts'
-import { allServersOf } from '../../../config/servers.ts'
+import { allServersOf, incompleteEntriesOf } from '../../../config/servers.ts'
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
+import { incompleteEntryWarnings } from '../../../model/server/incomplete-entry.ts'
 import type { Offer } from '../../../model/server/offer.ts'
 import { showConfig } from '../../../config/show.ts'
 import { silentLog } from '../../../std/log/log.ts'
@@ -78,7 +79,7 @@ async function validate(context: CommandContext, options: ValidateOptions): Prom
     const ofGuesses = servers.flatMap((server) =>
       guessWarnings(server, terminal.env).map((warning) => `server ${server.name}: ${warning}`),
     )
-    const warnings = [...ofGuesses, ...fileWarnings(config, offers)]
+    const warnings = [...incompleteEntryWarnings(incompleteEntriesOf(config)), ...ofGuesses, ...fileWarnings(config, offers)]
     for (const warning of warnings) warn(terminal, warning)
     return warnings
   }

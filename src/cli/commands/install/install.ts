@@ -53,7 +53,7 @@ export function addInstall(program: Command, context: CommandContext): void {
     .option('--prefix <dir>', 'install in DIR/lib/quorate, with the command in DIR/bin (default: /opt/quorate)')
     .option(
       '--yes',
-      'accept a downgrade, that a server leaves files behind, and that a cluster with fewer than three voters is down while this node restarts',
+      'accept a downgrade, that a server leaves files behind or serves only admins, and that a cluster with fewer than three voters is down while this node restarts',
     )
     .option('--data-saved', 'continue although an upload of 0.10.0 or earlier has data below node_modules')
     .option('--finish', 'only finish an upgrade that was interrupted; systemd runs this by itself')
@@ -103,7 +103,7 @@ async function install(terminal: Terminal, options: Options): Promise<ExitCode> 
       return say(terminal, `an upgrade has installed Quorate ${linkedVersion(installation)}`)
     const { yes = false, dataSaved = false } = options
     if (isForService)
-      return installForService(job, { acceptsDowntime: yes, acceptsDowngrade: yes, isDataSaved: dataSaved })
+      return installForService(job, { acceptsDowntime: yes, acceptsDowngrade: yes, acceptsAdminsOnly: yes, isDataSaved: dataSaved })
     await confirmDowngrade(terminal, { from: linkedVersion(installation), to: archive.manifest.version }, yes)
     await addVersion(job, { isBesideNode: false })
     await linkVersion(installation, archive.manifest.version)

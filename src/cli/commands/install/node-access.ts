@@ -5,6 +5,7 @@ import type { ApiClient } from '../../../api/client/client.ts'
 import { readServerCertificate } from '../../../config/certificates.ts'
 import { checkStart } from '../../../config/check.ts'
 import { loadConfig } from '../../../config/load.ts'
+import type { Config } from '../../../config/schema.ts'
 import { parseSchedule } from '../../../features/cluster/backup/schedule.ts'
 import { upgradeStatus } from '../../../features/cluster/upgrades/operations.ts'
 import { kvDelete, kvGet, kvPut } from '../../../features/kv/operations.ts'
@@ -14,7 +15,7 @@ import { serverList } from '../../../features/servers/management/operations.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { trustedCa } from '../../cluster-address.ts'
 import { variablesIn } from '../../offline/environment-file.ts'
-import { asOwner } from '../../offline/owner.ts'
+import { asOwner, ownerOf } from '../../offline/owner.ts'
 import { urlsOfService } from '../../offline/service-address.ts'
 import { serviceFile, servicePlace } from '../../offline/stopped-node.ts'
 import type { Terminal } from '../../printers/terminal.ts'
@@ -24,8 +25,8 @@ import type { Cluster } from './upgrade.ts'
 export type NodeAddress = { readonly url: string; readonly ca: string | null }
 
 /** The variables of the node's next start. Its settings may have changed since the running process got its own. */
-async function nextEnvironment(pid: string): Promise<Record<string, string>> {
-  const pairs = readFileSync(`/proc/${pid}/environ`, 'utf8').matchAll(/([^\0=]+)=([^\0]*)/g)
+async function nextEnvironment(pid: string | null): Promise<Record<string, string>> {
+  const pairs = (pid === null ? '' : readFileSync(`/proc/${pid}/environ`, 'utf8')).matchAll(/([^\0=]+)=([^\0]*)/g)
   const ofProcess = Array.from(pairs, ([, name = '', value = '']) => [name, value] as const)
   const isFromSystemd = /^(?:HOME|USER|LOGNAME|(?:CREDENTIALS|STATE|CACHE|RUNTIME|LOGS|CONFIGURATION)_DIRECTORY)$/
   const { variables, files } = await unitEnvironment()
@@ -35,7 +36,7 @@ async function nextEnvironment(pid: string): Promise<Record<string, string>> {
 }
 
 /** Checks the node's file as this release would at the next start, as the user of the running process. */
-export async function checkNodeFile(terminal: Terminal, pid: string): Promise<NodeAddress> {
+export async function checkNodeFile(terminal: Terminal, pid: string): Promise<{ address: NodeAddress; config: Config }> {
   const env = await nextEnvironment(pid)
   const status = readFileSync(`/proc/${pid}/status`, 'utf8')
   const ids = (field: string): number[] =>
@@ -53,15 +54,14 @@ export async function checkNodeFile(terminal: Terminal, pid: string): Promise<No
       process.seteuid?.(0)
       process.setgroups?.([gid, ...ids('Groups')])
       process.seteuid?.(uid)
-      const flags = [{ key: 'node.dataDir', flag: '--data-dir', value: servicePlace.dataDir }]
-      const { config } = loadConfig({ file: serviceFile, env, flags })
+      const config = loadNodeFile(env)
       // Whether the node may listen without TLS is up to its unit.
       checkStart(config, { insecure: true })
       if (config.backup.dir !== null) parseSchedule(config.backup.schedule, Date.now())
       const chain = readServerCertificate(config.tls)?.cert
       const ca = (chain === undefined ? null : rootOf(chain)) ?? null
-      return { url: urlsOfService(config)[0] ?? '', ca }
-    }).then(({ url, ca }) => ({ url, ca: ca ?? trustedCa(ownEnv) ?? null }))
+      return { url: urlsOfService(config)[0] ?? '', ca, config }
+    }).then(({ url, ca, config }) => ({ address: { url, ca: ca ?? trustedCa(ownEnv) ?? null }, config }))
   } catch (error) {
     throw new OperatingError(
       'bad-config',
@@ -70,6 +70,24 @@ export async function checkNodeFile(terminal: Terminal, pid: string): Promise<No
   } finally {
     process.chdir('/')
   }
+}
+
+/** The file of a node that does not run. Null if it cannot be loaded, which the node will report when it starts. */
+export async function readStoppedNodeFile(): Promise<Config | null> {
+  try {
+    const env = await nextEnvironment(null)
+    process.chdir(servicePlace.dir)
+    return await asOwner(ownerOf(servicePlace.dataDir), () => loadNodeFile(env))
+  } catch {
+    return null
+  } finally {
+    process.chdir('/')
+  }
+}
+
+function loadNodeFile(env: Record<string, string>): Config {
+  const flags = [{ key: 'node.dataDir', flag: '--data-dir', value: servicePlace.dataDir }]
+  return loadConfig({ file: serviceFile, env, flags }).config
 }
 
 /** `own` asks this machine's node, and `any` asks the other members while that is down. */

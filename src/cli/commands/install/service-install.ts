@@ -4,6 +4,8 @@ import path from 'node:path'
 import type { ApiClient } from '../../../api/client/client.ts'
 import { nodeDrain } from '../../../features/cluster/membership/operations.ts'
 import { clusterStatus } from '../../../features/observability/status/operations.ts'
+import { authWhoami } from '../../../features/security/access/operations.ts'
+import { accessState } from '../../../features/security/access/state.ts'
 import { supportedFeatureLevel } from '../../../model/cluster/feature-level.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { realFiles, syncFolder } from '../../../std/os/files.ts'
@@ -17,8 +19,9 @@ import { startServiceCommand } from '../setup/service.ts'
 import { adminKey, storedKey } from './admin-key.ts'
 import { confirmDowngrade } from './downgrade.ts'
 import { addFinisher, recordFile, removeFinisher } from './finisher.ts'
+import { confirmIncompleteEntries } from './incomplete-entries.ts'
 import { archivePaths, versionFolder } from './layout.ts'
-import { checkNodeFile, clusterThrough, type NodeAddress } from './node-access.ts'
+import { checkNodeFile, clusterThrough, readStoppedNodeFile, type NodeAddress } from './node-access.ts'
 import { refuseOldCluster } from './old-cluster.ts'
 import { readStoredState } from './stored-state.ts'
 import {
@@ -43,7 +46,7 @@ type Access = NodeAddress & { readonly otherUrls: readonly string[] }
 type SwitchRecord = { readonly change: Switch; readonly access: Access }
 
 /** What the operator has agreed to in advance. */
-type Consent = { readonly acceptsDowntime: boolean; readonly acceptsDowngrade: boolean; readonly isDataSaved: boolean }
+type Consent = { readonly acceptsDowntime: boolean; readonly acceptsDowngrade: boolean; readonly acceptsAdminsOnly: boolean; readonly isDataSaved: boolean }
 
 export async function installForService(job: Job, options: Consent): Promise<void> {
   const { terminal, archive, installation } = job
@@ -62,6 +65,8 @@ export async function installForService(job: Job, options: Consent): Promise<voi
     const facts = await storedFacts(version)
     if (!options.isDataSaved) await refuseUnstoredData(servicePlace.dataDir, facts)
     await confirmDowngrade(terminal, { from: linkedVersion(installation), to: version }, options.acceptsDowngrade)
+    const config = facts.hasAuthentication ? await readStoppedNodeFile() : null
+    if (config !== null) await confirmIncompleteEntries(terminal, { ...facts, config }, options.acceptsAdminsOnly)
     await addVersion(job, { isBesideNode: false })
     await writeUnit(to.unit)
     await linkVersion(installation, version)
@@ -81,7 +86,7 @@ type Wanted = Consent & { readonly to: Switch['to']; readonly previousUnit: stri
 async function upgradeRunning(job: Job, { pid }: Unit, wanted: Wanted): Promise<void> {
   const { terminal, installation } = job
   const { to } = wanted
-  const address = await checkNodeFile(terminal, pid)
+  const { address, config } = await checkNodeFile(terminal, pid)
   // Asking the node may need a new admin key, which is a change. Its data answers without one.
   const readLevel = (): Promise<number | null> =>
     readStoredState(servicePlace.dataDir, ({ state }) => state.featureLevel)
@@ -114,6 +119,8 @@ async function upgradeRunning(job: Job, { pid }: Unit, wanted: Wanted): Promise<
     // The data of a running node cannot always be read.
     refuseOldCluster(featureLevel, to.version)
     await confirmDowngrade(terminal, { from: status.version, to: to.version }, wanted.acceptsDowngrade)
+    const { authentication: hasAuthentication } = await own.call(authWhoami, {})
+    await confirmIncompleteEntries(terminal, { config, featureLevel, hasAuthentication }, wanted.acceptsAdminsOnly)
     // A node that stops drains itself, so the plan of a drain shows what the restart costs.
     const plan = await own.call(nodeDrain, { id: node, dryRun: true }).catch(() => null)
     if (plan !== null) await confirmRestart(terminal, node, plan, { yes: wanted.acceptsDowntime })
@@ -148,10 +155,11 @@ async function settledUnit(terminal: Terminal): Promise<Unit> {
 }
 
 /** Throws if the data is too new for `version`. Any other fault may be the reason for the upgrade, and gives level 1. */
-async function storedFacts(version: string): Promise<ClusterFacts> {
+async function storedFacts(version: string): Promise<ClusterFacts & { readonly hasAuthentication: boolean }> {
   const found = await readStoredState(servicePlace.dataDir, ({ state, facts }) => ({
     featureLevel: state.featureLevel,
     isAlone: facts.voters.length + facts.learners.length === 1,
+    hasAuthentication: state.modules.tables(accessState).flags.has('enabled'),
   })).catch((error: unknown) => {
     const isNewer =
       error instanceof OperatingError &&
@@ -159,7 +167,7 @@ async function storedFacts(version: string): Promise<ClusterFacts> {
     if (isNewer) throw newerData(version, describeError(error))
     return null
   })
-  return found ?? { featureLevel: 1, isAlone: false }
+  return found ?? { featureLevel: 1, isAlone: false, hasAuthentication: false }
 }
 
 function newerData(version: string, cause: string): OperatingError {

@@ -3,6 +3,7 @@ import { rpcCodes } from '../../../mcp/protocol/json-rpc.ts'
 import { findResource, serversWithResources, type Catalog } from '../../../mcp/routing/catalog.ts'
 import { splitQualifiedUri } from '../../../mcp/routing/links.ts'
 import type { ServerName } from '../../../model/ids.ts'
+import { incompleteEntryRefusal } from '../../../model/server/incomplete-entry.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { jsonScalarAt, toJsonText } from '../../../std/json/json-text.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
@@ -79,6 +80,8 @@ const unlistedServersMax = 16
 
 /** The servers to ask for a URI: the chosen one, the one that lists the URI, or else some that have resources. */
 function ownersOf(catalog: Catalog, uri: string, only: string | undefined): readonly ServerName[] {
+  if (only !== undefined && catalog.hidden?.some(({ server }) => server === only))
+    throw new OperatingError('denied', incompleteEntryRefusal(only))
   if (only !== undefined && !catalog.servers.has(only as ServerName))
     throw new OperatingError('not-found', `unknown server ${quoted(only)}`)
   const owner = (only as ServerName | undefined) ?? findResource(catalog.all, uri)

@@ -4,6 +4,7 @@ import { setAt, valueAt } from '../../../config/values.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isObject } from '../../../std/is-object.ts'
 import type { Log } from '../../../std/log/log.ts'
+import { completions } from '../../../config/server-schema.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import type { View } from '../../../operations/operation.ts'
 import type { configReload } from './operations.ts'
@@ -57,7 +58,7 @@ export class Reloader {
     const { source } = this.#options
     if (source === undefined) return 'same'
     try {
-      return sameValue(source.load().config.mcpServers[server], this.#running?.config.mcpServers[server])
+      return isSameSetting(source.load().config.mcpServers[server], this.#running?.config.mcpServers[server])
         ? 'same'
         : 'changed'
     } catch (error) {
@@ -226,13 +227,20 @@ function withValuesOf(before: Config, keys: readonly string[], next: Config): Co
 }
 
 function changedKeys(before: Section, after: Section): string[] {
-  return changedMembers(before, after).flatMap((section) => {
+  return Object.keys({ ...before, ...after }).flatMap((section) => {
     const a = before[section]
     const b = after[section]
-    return isObject(a) && isObject(b) ? changedMembers(a, b).map((name) => `${section}.${name}`) : [section]
+    if (isObject(a) && isObject(b)) return changedMembers(a, b).map((name) => `${section}.${name}`)
+    return sameValue(a, b) ? [] : [section]
   })
 }
 
 function changedMembers(before: Section, after: Section): string[] {
-  return Object.keys({ ...before, ...after }).filter((name) => !sameValue(before[name], after[name]))
+  return Object.keys({ ...before, ...after }).filter((name) => !isSameSetting(before[name], after[name]))
+}
+
+/** `sandbox: false` and `isolation: auto` equal the defaults, but writing them completes a server's entry. */
+function isSameSetting(a: unknown, b: unknown): boolean {
+  const completionsIn = (value: unknown): unknown => (isObject(value) ? Reflect.get(value, completions) : undefined)
+  return sameValue(a, b) && sameValue(completionsIn(a), completionsIn(b))
 }

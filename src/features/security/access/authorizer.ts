@@ -13,8 +13,9 @@ import type { Operation, Permission } from '../../../operations/operation.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { filteredCatalog, passesFilter, type CallerFilter, type Restriction } from './core/caller-filter.ts'
 import { CatalogView } from './core/catalog-view.ts'
-import { allGrants, matchedLengthMax, type Grants } from './core/grants.ts'
+import { allGrants, guardGrants, matchedLengthMax, type Grants } from './core/grants.ts'
 import { GroupView } from './core/group-view.ts'
+import { restrictionOf, withoutIncomplete } from './core/incomplete-servers.ts'
 import { authWhoami } from './operations.ts'
 import type { PolicyStore } from './policy-store.ts'
 import { builtinServerName } from '../../../model/server/builtin-server.ts'
@@ -96,7 +97,8 @@ export class Authorizer implements GatewayAccess {
     if (grants.groups.some((group) => this.catalog({ ...context, group }).servers.has(server as ServerName)))
       return true
     // A server without a replica is in no catalog.
-    return this.#filterFor(context) === undefined && grants.mentions(server)
+    const isFiltered = this.filter?.(context.principal) !== undefined || this.isOnlyForAdmins(context, server)
+    return !isFiltered && grants.mentions(server)
   }
 
   mayCall(call: Pick<Call, 'server' | 'method' | 'params' | 'context'>): boolean {
@@ -128,6 +130,16 @@ export class Authorizer implements GatewayAccess {
   isFilteredOut(call: Pick<Call, 'server' | 'method' | 'params' | 'context'>): boolean {
     const restriction = this.#filterFor(call.context)
     return restriction !== undefined && !passesFilter(call, restriction)
+  }
+
+  /** Whether nothing but its roles could keep the caller from the server. */
+  passesFilters(context: RequestContext, server: string): boolean {
+    return this.#filterFor(context)?.allows(server) ?? true
+  }
+
+  /** Whether an incomplete entry in a node's file keeps this caller from the server. */
+  isOnlyForAdmins(context: RequestContext | undefined, server: string): boolean {
+    return this.#closedTo(context)?.has(server as ServerName) === true
   }
 
   mayReceive(context: RequestContext, { server, message }: QueuedNotification): boolean {
@@ -164,15 +176,16 @@ export class Authorizer implements GatewayAccess {
       grants === allGrants
         ? this.#catalog(context)
         : (this.#groupView(grants, context) ?? this.#view(grants, context)).visible
-    const restriction = this.#filterFor(context)
-    return restriction === undefined ? permitted : filteredCatalog(permitted, restriction)
+    const open = this.#withoutClosed(permitted, context)
+    const restriction = this.filter?.(context.principal)
+    return restriction === undefined ? open : filteredCatalog(open, restriction)
   }
 
   /**
    * What the HTTP API lists: the `read` permission inspects the whole cluster, including tools that it may not call.
    */
   inventory(context: RequestContext): Catalog {
-    return this.allows(context, 'read') ? this.#catalog(context) : this.catalog(context)
+    return this.allows(context, 'read') ? this.#withoutClosed(this.#catalog(context), context) : this.catalog(context)
   }
 
   seesWholeList(context: RequestContext, server: string, list: ListKind): boolean {
@@ -227,7 +240,22 @@ export class Authorizer implements GatewayAccess {
   }
 
   #filterFor(context: RequestContext | undefined): Restriction | undefined {
-    return this.filter?.(context?.principal ?? null)
+    const ofProgram = this.filter?.(context?.principal ?? null)
+    const closed = this.#closedTo(context)
+    return closed === undefined ? ofProgram : restrictionOf(closed, ofProgram)
+  }
+
+  /** A guard calls only what the author of its policy has chosen. */
+  #closedTo(context: RequestContext | undefined): ReadonlySet<ServerName> | undefined {
+    const grants = this.grantsOf(context)
+    if (grants === allGrants || grants === guardGrants) return undefined
+    const { adminsOnly } = this.#catalog()
+    return adminsOnly === undefined || grants.has('admin') ? undefined : adminsOnly
+  }
+
+  #withoutClosed(catalog: Catalog, context: RequestContext): Catalog {
+    const closed = this.#closedTo(context)
+    return closed === undefined ? catalog : withoutIncomplete(catalog, closed)
   }
 
   #groupView(grants: Grants, context: RequestContext | undefined): GroupView | undefined {

@@ -4,6 +4,7 @@ import { describeRequest } from '../../../mcp/upstream/connection/call-params.ts
 import { callerKeys } from '../../../model/identity/caller.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/identity/principal.ts'
+import { incompleteEntryRefusal } from '../../../model/server/incomplete-entry.ts'
 import type { RateLimit } from '../../../model/server/rate-limit.ts'
 import type { PolicyLookup } from '../../../model/server/server-policy.ts'
 import { scopedKey } from '../../../operations/scoped-key.ts'
@@ -76,8 +77,11 @@ export function authorizeCalls(access: Authorizer, limiter: Limiter): CallGuard 
       const start = server === builtinServerName ? startOneOff : startRun
       return context && access.mayInvoke(context, start) ? null : denial(context, `invoke ${start.name}`)
     }
-    if (access.isFilteredOut(call))
-      return new OperatingError('denied', `${describeRequest(method, params)} is not available to this caller`)
+    if (access.isFilteredOut(call)) {
+      const isIncomplete = access.isOnlyForAdmins(context, server)
+      const unavailable = `${describeRequest(method, params)} is not available to this caller`
+      return new OperatingError('denied', isIncomplete ? incompleteEntryRefusal(server) : unavailable)
+    }
     if (call.isMediated && method === 'resources/list' && access.grantsOf(context).role.resources.length > 0)
       return null
     if (!access.mayCall(call)) {

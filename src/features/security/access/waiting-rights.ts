@@ -12,6 +12,7 @@ import type { Execute, Receive } from '../../../mcp/calls/stages.ts'
 import { describeRequest } from '../../../mcp/upstream/connection/call-params.ts'
 import type { CallerRights } from '../../../mcp/upstream/connection/caller-rights.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { incompleteEntryRefusal } from '../../../model/server/incomplete-entry.ts'
 import type { Stage } from '../../../std/stage.ts'
 import type { Authorizer } from './authorizer.ts'
 import { subjectOf } from './core/catalog-view.ts'
@@ -101,6 +102,9 @@ export class WaitingRights implements CallerRights {
     if (context === undefined || freeMethods.has(method)) return null
     if (context.workflow === undefined && this.#bounds.hasRequestEnded(context))
       return new OperatingError('denied', "the caller's access was revoked or expired before the call could be sent")
+    // This node's own file counts at once, also if the receiving node has not heard of it.
+    if (this.#access.isOnlyForAdmins(context, call.server))
+      return new OperatingError('denied', incompleteEntryRefusal(call.server))
     const ended = this.#bounds.refuseEndedSteps(call)
     if (ended !== null || this.#hasRole(call)) return ended
     return denial(context, `use ${describeRequest(method, params)} any more`)

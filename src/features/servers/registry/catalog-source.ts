@@ -24,6 +24,7 @@ export class CatalogSource {
   readonly #changedServers: () => readonly ServerName[]
   #local: readonly Replica[] = []
   #groups: ReadonlyMap<string, GroupDefinition> = new Map()
+  #adminsOnly: ReadonlySet<ServerName> = new Set()
   #cooldown: Timer | null = null
   #isNotificationDue = false
   #reportTimer: Timer | null = null
@@ -47,7 +48,7 @@ export class CatalogSource {
       const catalog = this.#builder.snapshot()
       const findAbsent: Catalog['findAbsent'] = (matches) => this.#findAbsent(catalog, matches)
       // A spread would merge the combined endpoints now.
-      this.#catalog = Object.assign(catalog, { findAbsent })
+      this.#catalog = Object.assign(catalog, { findAbsent }, this.#adminsOnly.size > 0 && { adminsOnly: this.#adminsOnly })
     }
     return this.#catalog
   }
@@ -71,6 +72,13 @@ export class CatalogSource {
 
   setReserved(reserved: ReservedNames | undefined): void {
     this.#builder.setReserved(reserved)
+    this.#version = -1
+    this.changed()
+  }
+
+  setAdminsOnly(servers: ReadonlySet<ServerName>): void {
+    if (servers.symmetricDifference(this.#adminsOnly).size === 0) return
+    this.#adminsOnly = new Set(servers)
     this.#version = -1
     this.changed()
   }

@@ -1,9 +1,11 @@
 import type { Config } from '../../../config/schema.ts'
+import { completions, type ServerConfig } from '../../../config/server-schema.ts'
 import { resolveServer } from '../../../config/servers.ts'
 import type { LinkSource } from '../../../mcp/upstream/connection/link.ts'
 import type { ConfiguredServer } from '../../../model/server/configured-server.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { supportedFeatureLevel } from '../../../model/cluster/feature-level.ts'
+import type { IncompleteEntry } from '../../../model/server/incomplete-entry.ts'
 import { levelNeededBy } from '../../../model/server/key-levels.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { balancingOf } from '../../../model/server/routing-policy.ts'
@@ -134,7 +136,9 @@ export class Registry implements RegistrationContext {
     this.#fromFile = new Map(
       Object.entries(config.mcpServers).map(([name, entry]) => {
         const server = resolveServer(name, entry, config.orchestration)
-        return [name, { server, declaration: { source: 'file', policy: toPolicy(server), disabled: entry.disabled } }]
+        const { disabled, [completions]: keys }: ServerConfig = entry
+        const policy = toPolicy(server)
+        return [name, { server, declaration: { source: 'file', policy, disabled, ...(keys && { completions: keys }) } }]
       }),
     )
     this.#config = config
@@ -225,12 +229,16 @@ export class Registry implements RegistrationContext {
     )
     const hasVolume = [hasSharedVolume, hasUserVolumes].find((has) => enabled.some(has))
     const exclusive = [placementOf(policy), ...agreed].findLast((placement) => placement.exclusive)
+    const incomplete = variants.flatMap(({ nodes, declaration: { completions: keys, disabled: isOff } }) =>
+      keys === undefined || (override ?? isOff) ? [] : [{ name, completions: keys, nodes }],
+    )
     const packageStatus = this.#packageStatusOf(policy)
     let resolved: Runnable | OperatingError | undefined
     return {
       name,
       source,
       ...(packageStatus && { package: packageStatus }),
+      ...(incomplete.length > 0 && { incomplete }),
       revision: 0,
       version: null,
       rollout: tables.rollouts.get(name),
@@ -361,6 +369,8 @@ export type RegistryEntry = {
   /** The latest one, whatever its status. */
   readonly rollout: Rollout | undefined
   readonly update?: Update
+  /** Set if any file has an incomplete entry for it, because a call may run on any node. */
+  readonly incomplete?: readonly IncompleteEntry[]
   /** Set if the definition has a package. */
   readonly package?: PackageStatus
   readonly policy: ServerPolicy

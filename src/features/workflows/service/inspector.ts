@@ -1,7 +1,7 @@
 /** Answers what `workflow apply`, `workflow plan` and `run report` need to know about tools and their servers. */
 import { connectTool, placeholdersIn } from '../../../mcp/routing/personal-servers.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
-import { splitName } from '../../../mcp/routing/name-lookup.ts'
+import { hiddenOwner, splitName } from '../../../mcp/routing/name-lookup.ts'
 import { publicName } from '../../../mcp/routing/public-name.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import type { RequestContext } from '../../../model/identity/principal.ts'
@@ -20,6 +20,8 @@ export type Inspector = {
   connectToolFor(caller: RequestContext, tool: string): string | undefined
   /** Whether the tool may be of a personal server that the caller has connected to, and whose list this node lacks. */
   isUnlisted(caller: RequestContext, tool: string): boolean
+  /** The tool's server, if an incomplete entry keeps the caller from it. */
+  hiddenOwnerOf(caller: RequestContext, tool: string): ServerName | undefined
   /** Why a run that the caller starts now could not call the tool. */
   obstaclesOf(tool: string, caller: RequestContext): string[]
   /** The resources that the tool's server declares for a call. */
@@ -84,6 +86,7 @@ export function makeInspector(parts: InspectorParts): Inspector {
       const entry = parts.visibleCatalog(caller).all.tools.find(tool)
       return entry !== undefined && parts.mayCall(caller, entry.server, entry.own)
     },
+    hiddenOwnerOf: (caller, name) => hiddenOwner(parts.visibleCatalog(caller), { list: 'tools', name }),
     connectToolFor(caller, tool) {
       const catalog = parts.visibleCatalog(caller)
       return placeholdersIn(catalog)

@@ -19,7 +19,7 @@ import { rpcCodes } from '../../protocol/json-rpc.ts'
 import type { EraOptions } from '../shared/gateway-options.ts'
 import type { Refusal } from '../shared/refusal.ts'
 import { combinedInstructions } from '../shared/instructions.ts'
-import { listsOf } from '../shared/scope.ts'
+import { listsOf, whyNotServed } from '../shared/scope.ts'
 import type { Scope } from '../shared/scope.ts'
 import type { RequestContext } from '../../../model/identity/principal.ts'
 
@@ -59,7 +59,7 @@ export class SessionInitializer {
     const { sessions, limits, version } = this.#options
     const { sessionIdleMs, sseSessionIdleMs, instructionsMax } = limits
     if (!(await this.#isOffered(scope, context)))
-      return refused({ status: 404, message: `no server or group is registered at ${scope.path}` })
+      return refused({ status: 404, message: whyNotServed(this.#options.access.catalog(context), scope) })
     const asked = jsonScalarAt(params, 'protocolVersion')
     if (typeof asked !== 'string') return invalid('protocolVersion must be a string')
     const about = { clientInfo: objectOf(params, 'clientInfo'), capabilities: objectOf(params, 'capabilities') }

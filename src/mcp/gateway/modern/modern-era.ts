@@ -22,7 +22,7 @@ import type { ListKind } from '../../routing/listing.ts'
 import { abandonedError, outcomeError } from '../shared/errors.ts'
 import type { EraOptions } from '../shared/gateway-options.ts'
 import { type Refusal, drainingRefusal } from '../shared/refusal.ts'
-import { listsOf } from '../shared/scope.ts'
+import { listsOf, whyNotServed } from '../shared/scope.ts'
 import { catchUpFor, methodNotFound, ModernCalls, viewOf } from './calls.ts'
 import { discoveryOf } from './discovery.ts'
 import { Exchange, type Sender } from './exchange.ts'
@@ -86,7 +86,7 @@ export class ModernEra {
         return shared.refuse(res, {
           status: 404,
           id,
-          message: `no server or group is registered at ${sender.scope.path}`,
+          message: whyNotServed(this.#options.access.catalog(sender.context), sender.scope),
         })
     }
     if (!shared.accepts(isEndless(method) ? 'everything' : 'known-sessions'))

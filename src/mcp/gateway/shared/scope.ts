@@ -1,3 +1,4 @@
+import { incompleteEntryRefusal } from '../../../model/server/incomplete-entry.ts'
 import { emptyScope, type Catalog, type CatalogScope } from '../../routing/catalog.ts'
 import type { Endpoint } from '../../routing/links.ts'
 import { groupNamePattern } from '../../../model/server/group.ts'
@@ -58,4 +59,10 @@ export function listsOf(catalog: Catalog, { path, server, group }: Scope): Catal
 /** The catalog and the lists of a combined endpoint, as one caller sees them. */
 export function endpointOf(catalog: Catalog, scope: Scope): Endpoint {
   return { catalog, lists: listsOf(catalog, scope) ?? emptyScope }
+}
+
+/** The error for a scope for which `listsOf` has nothing. */
+export function whyNotServed({ hidden }: Catalog, { path }: Scope): string {
+  const own = hidden?.find(({ server }) => serverScope(server).path === path)
+  return own === undefined ? `no server or group is registered at ${path}` : incompleteEntryRefusal(own.server)
 }

@@ -116,6 +116,8 @@ const callsOf = (server: string): [string, object][] =>
     ? [200, 302, 404, 500].map((status) => ['get', { query: { status } }])
     : [
         ['work', {}],
+        // A user may get their own value back.
+        ...(server.endsWith('-personal') ? [] : [['reveal', {}]]),
         ['fail', secretArguments],
         ['throw', secretArguments],
         ['unlock', { pin: planted['write-only'] }],
@@ -281,6 +283,11 @@ it('has had the secrets quoted, and found the quotes in each kind of output', ()
   expect(kinds.filter((kind) => !outputs.get(kind)?.includes('I have [redacted]'))).toEqual([])
   expect(outputs.get('traces')).toContain('unlock')
   expect(outputs.get('export')).toContain('[stored]')
+})
+
+it('blocks the results that quote a secret', () => {
+  for (const server of Object.keys(servers.working).filter((name) => !/^api|-personal$/.test(name)))
+    expect(outputs.get(`tools/call at /mcp/${server} as client`), server).toContain('its result was blocked')
 })
 
 it('keeps ordinary words in results', () => {

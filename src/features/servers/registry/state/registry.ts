@@ -1,3 +1,4 @@
+import type { Completions } from '../../../../model/server/incomplete-entry.ts'
 import type { ServerPolicy } from '../../../../model/server/server-policy.ts'
 import { defineModule, table, type ApplyContext, type Tables } from '../../../../state/machine/module.ts'
 import { sameValue } from '../../../../std/same-value.ts'
@@ -41,6 +42,8 @@ export type Declaration = {
   readonly source: 'file' | 'mounted'
   readonly policy: ServerPolicy
   readonly disabled: boolean
+  /** Set if the entry in the file is incomplete. Release 0.13.0 ignores it. */
+  readonly completions?: Completions
 }
 
 /** Nodes usually declare a server alike, and then share one variant. */

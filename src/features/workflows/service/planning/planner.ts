@@ -10,6 +10,7 @@ import { hashOf } from '../../../../blobs/keys.ts'
 import type { ParsedDocument } from '../../../../config/document/parse.ts'
 import { parseDocumentOffThread } from '../../../../config/document/thread.ts'
 import { callerKeys } from '../../../../model/identity/caller.ts'
+import { incompleteEntryRefusal } from '../../../../model/server/incomplete-entry.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import type { RequestContext } from '../../../../model/identity/principal.ts'
 import type { OperationContext, View } from '../../../../operations/operation.ts'
@@ -175,6 +176,8 @@ export class Planner {
 
   #unavailable(tool: string, known: ReadonlySet<string>, caller: RequestContext): string {
     const { inspector } = this.#services
+    const hidden = inspector.hiddenOwnerOf(caller, tool)
+    if (hidden !== undefined) return incompleteEntryRefusal(hidden)
     if (inspector.isUnlisted(caller, tool))
       return `the server of ${JSON.stringify(tool)} has not listed its tools for your account; call the tool to learn why, or try again`
     const connect = inspector.connectToolFor(caller, tool)
