@@ -6,21 +6,47 @@ import { incompleteEntryWarnings } from '../../src/model/server/incomplete-entry
 
 const env = { DATABASE_URL: 'postgres://app:pw@private.example.org/shop' }
 function warningsOf(mcpServers): string[] {
-  return incompleteEntryWarnings(incompleteEntriesOf(loadConfigObject({ mcpServers }, { needsSecret: false, env }).config))
+  return incompleteEntryWarnings(
+    incompleteEntriesOf(loadConfigObject({ mcpServers }, { needsSecret: false, env }).config),
+  )
 }
 const npx = (name, ...args) => ({ command: 'npx', args: ['-y', `@modelcontextprotocol/server-${name}`, ...args] })
 const memory = npx('memory')
 
 it.each(
   Object.entries({
-    'a sandbox and a volume for each user': { ...memory, sandbox: true, volume: { per: 'principal', home: true }, isolation: 'principal' },
-    "the team's volume": { ...memory, env: { MEMORY_FILE_PATH: '${QUORATE_VOLUME}/memory.jsonl' }, sandbox: true, volume: true },
-    'a folder that all share': { ...npx('filesystem', '/srv/files'), sandbox: { write: ['/srv/files'] }, isolation: 'shared' },
+    'a sandbox and a volume for each user': {
+      ...memory,
+      sandbox: true,
+      volume: { per: 'principal', home: true },
+      isolation: 'principal',
+    },
+    "the team's volume": {
+      ...memory,
+      env: { MEMORY_FILE_PATH: '${QUORATE_VOLUME}/memory.jsonl' },
+      sandbox: true,
+      volume: true,
+    },
+    'a folder that all share': {
+      ...npx('filesystem', '/srv/files'),
+      sandbox: { write: ['/srv/files'] },
+      isolation: 'shared',
+    },
     'no sandbox, on purpose': { command: 'uvx', args: ['mcp-server-time'], sandbox: false, isolation: 'shared' },
-    'an exclusive placement': { command: 'uvx', args: ['mcp-server-sqlite'], sandbox: false, placement: { exclusive: true } },
+    'an exclusive placement': {
+      command: 'uvx',
+      args: ['mcp-server-sqlite'],
+      sandbox: false,
+      placement: { exclusive: true },
+    },
     'a browser for each session': { command: 'npx', args: ['@playwright/mcp'], sandbox: false, isolation: 'session' },
     'the defaults, written out': { ...npx('everything'), sandbox: false, isolation: 'auto' },
-    'a container': { command: 'docker', args: ['run', '-i', '--rm', 'mcp/fetch'], sandbox: false, isolation: 'principal' },
+    'a container': {
+      command: 'docker',
+      args: ['run', '-i', '--rm', 'mcp/fetch'],
+      sandbox: false,
+      isolation: 'principal',
+    },
     "VS Code's sandbox": { ...memory, sandboxEnabled: true, isolation: 'principal' },
     'a command that listens, and so has a sandbox': { command: 'server', listen: { port: 3000 }, isolation: 'shared' },
     'a URL': { url: 'https://mcp.example.org/mcp' },
@@ -31,7 +57,10 @@ it.each(
 
 it.each([
   ['whether it has a sandbox, or whose data it keeps', memory],
-  ['whether it has a sandbox, or whose data it keeps', { ...memory, volume: false, placement: { replicas: 2, where: { 'a/b': '1' } } }],
+  [
+    'whether it has a sandbox, or whose data it keeps',
+    { ...memory, volume: false, placement: { replicas: 2, where: { 'a/b': '1' } } },
+  ],
   ['whether it has a sandbox, or whose data it keeps', npx('postgres', 'postgres://db.example.org:5432/shop')],
   ['whether it has a sandbox', { ...memory, isolation: 'session' }],
   ['whether it has a sandbox', { ...memory, volume: true }],
@@ -47,7 +76,12 @@ it.each([
 
 it('advises the keys of "server add", or else to share', () => {
   const [, separate, shared] = warningsOf({ memory })[0].split(/^#.*$/m)
-  expect(parse(separate)).toMatchObject({ sandbox: true, package: true, isolation: 'principal', volume: { per: 'principal' } })
+  expect(parse(separate)).toMatchObject({
+    sandbox: true,
+    package: true,
+    isolation: 'principal',
+    volume: { per: 'principal' },
+  })
   expect(parse(shared)).toEqual({ sandbox: false, isolation: 'shared' })
 })
 

@@ -78,14 +78,37 @@ describe('plain uses of published servers', () => {
   const sheet = '1BxiMVs0XRA5nFMdKvBdBZjgmUUqptlbs74OgvE2upms'
   // Each result quotes every setting of its entry, except those that are given as its secrets.
   it.each([
-    ['GitHub', { GITHUB_HOST: 'https://github.example.org', GITHUB_TOOLSETS: 'repos,issues,pull_requests' }, ['GITHUB_PERSONAL_ACCESS_TOKEN']],
-    ['Atlassian', { JIRA_URL: 'https://acme.atlassian.net', JIRA_USERNAME: 'ada.lovelace@example.org', JIRA_PROJECTS_FILTER: 'PLATFORM,SUPPORT' }, ['JIRA_API_TOKEN']],
+    [
+      'GitHub',
+      { GITHUB_HOST: 'https://github.example.org', GITHUB_TOOLSETS: 'repos,issues,pull_requests' },
+      ['GITHUB_PERSONAL_ACCESS_TOKEN'],
+    ],
+    [
+      'Atlassian',
+      {
+        JIRA_URL: 'https://acme.atlassian.net',
+        JIRA_USERNAME: 'ada.lovelace@example.org',
+        JIRA_PROJECTS_FILTER: 'PLATFORM,SUPPORT',
+      },
+      ['JIRA_API_TOKEN'],
+    ],
     ['Slack', { SLACK_TEAM_ID: 'T01234567ABCD', SLACK_CHANNEL_IDS: 'C01234567,C76543210' }, ['SLACK_BOT_TOKEN']],
     ['Google Sheets', { DRIVE_FOLDER_ID: sheet, SERVICE_ACCOUNT_PATH: '/srv/keys/service-account.json' }, []],
-    ['SonarQube', { SONARQUBE_ORG: 'acme-corporation', SONARQUBE_PROJECT_KEY: 'acme_billing-service' }, ['SONARQUBE_TOKEN']],
+    [
+      'SonarQube',
+      { SONARQUBE_ORG: 'acme-corporation', SONARQUBE_PROJECT_KEY: 'acme_billing-service' },
+      ['SONARQUBE_TOKEN'],
+    ],
     ['Postgres', { DATABASE_URI: 'postgresql://postgres:postgres@localhost:5432/inventory_production' }, []],
     ['MySQL', { MYSQL_USER: 'reporting_reader', MYSQL_PASS: 'root', MYSQL_DB: 'customer_orders' }, []],
-    ['Azure', { AZURE_TENANT_ID: '72f988bf-86f1-41af-91ab-2d7cd011db47', AZURE_CLIENT_ID: '04b07795-8ddb-461a-bbee-02f9e1bf7b46' }, ['AZURE_CLIENT_SECRET']],
+    [
+      'Azure',
+      {
+        AZURE_TENANT_ID: '72f988bf-86f1-41af-91ab-2d7cd011db47',
+        AZURE_CLIENT_ID: '04b07795-8ddb-461a-bbee-02f9e1bf7b46',
+      },
+      ['AZURE_CLIENT_SECRET'],
+    ],
     ['AWS', { AWS_ACCESS_KEY_ID: 'AKIAIOSFODNN7EXAMPLE', AWS_REGION: 'ap-southeast-2' }, ['AWS_SECRET_ACCESS_KEY']],
     ['Snowflake', { SNOWFLAKE_ACCOUNT: 'acme-analytics1', SNOWFLAKE_PRIVATE_KEY: '/home/ada/.ssh/rsa_key.p8' }, []],
     ['Grafana', { GRAFANA_URL: 'https://grafana.example.org' }, ['GRAFANA_SERVICE_ACCOUNT_TOKEN']],
@@ -98,7 +121,12 @@ describe('plain uses of published servers', () => {
   })
 
   it("passes arguments, an editor's input and a credential that are only settings", () => {
-    const args = ['--project-ref=abcdefghijklmnopqrst', '--use-token', '--read-only-mode', `https://example.org/d/${sheet}`]
+    const args = [
+      '--project-ref=abcdefghijklmnopqrst',
+      '--use-token',
+      '--read-only-mode',
+      `https://example.org/d/${sheet}`,
+    ]
     expect(nameIn({ args }, args.join(' '))).toBeNull()
     const env = { QUORATE_INPUT_PROJECT: 'billing-service' }
     expect(nameIn({ args: ['${QUORATE_INPUT_PROJECT}'] }, 'billing-service', { env })).toBeNull()

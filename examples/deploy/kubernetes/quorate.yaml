@@ -46,6 +46,8 @@ data:
         - name: admin
           key: ${ADMIN_KEY}
           roles: [admin]
+    # A command serves only admins until its entry says whether it has a sandbox, and whose data it keeps. For example:
+    #   clock: { command: node, args: [/srv/clock.js], sandbox: false, isolation: shared }
     mcpServers: {}
 ---
 apiVersion: v1

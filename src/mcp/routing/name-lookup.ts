@@ -70,7 +70,10 @@ export function choiceHint({ choice }: CatalogScope): string {
 }
 
 /** The server that may have the name, among those that an incomplete entry hides from the caller. */
-export function hiddenOwner({ hidden }: Pick<Catalog, 'hidden'>, { list, name }: Omit<UnknownName, 'scope'>): ServerName | undefined {
+export function hiddenOwner(
+  { hidden }: Pick<Catalog, 'hidden'>,
+  { list, name }: Omit<UnknownName, 'scope'>,
+): ServerName | undefined {
   return hidden?.find((own) => name.startsWith(`${own.server}__`) || own[list].find(name) !== undefined)?.server
 }
 
@@ -82,7 +85,10 @@ const stateTexts = {
 }
 
 /** A suffix for the "unknown tool" error that names a possible owner that is hidden or not ready, or ''. */
-export function unavailableOwnerHint(catalog: Pick<Catalog, 'servers' | 'findAbsent' | 'hidden'>, unknown: UnknownName): string {
+export function unavailableOwnerHint(
+  catalog: Pick<Catalog, 'servers' | 'findAbsent' | 'hidden'>,
+  unknown: UnknownName,
+): string {
   const hidden = hiddenOwner(catalog, unknown)
   if (hidden !== undefined) return ` (${incompleteEntryRefusal(hidden)})`
   const chosen = unknown.scope.choice?.servers

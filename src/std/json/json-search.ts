@@ -27,7 +27,7 @@ export class JsonSearch {
   #isInPiece(piece: string | Buffer): boolean {
     const reach = this.#reach
     // One window covers all anchors within `reach` of the first, so the work is linear however many there are.
-    for (let at = piece.indexOf(this.#anchor); at !== -1 && at < piece.length; ) {
+    for (let at = piece.indexOf(this.#anchor); at !== -1 && at < piece.length;) {
       const [start, end] = [Math.max(0, at - reach), at + 2 * reach]
       const window = typeof piece === 'string' ? piece.slice(start, end) : piece.toString('utf8', start, end)
       if (window.includes(this.#escaped) || withoutJsonEscapes(window).includes(this.#unescaped)) return true

@@ -18,7 +18,9 @@ vi.mock('../../../src/cli/commands/install/systemd.ts', async (original) => ({
   switchableText: () => '',
   switchedUnit: () => '',
 }))
-vi.mock('../../../src/cli/commands/install/node-access.ts', () => ({ checkNodeFile: vi.fn<() => Promise<object>>(async () => ({})) }))
+vi.mock('../../../src/cli/commands/install/node-access.ts', () => ({
+  checkNodeFile: vi.fn<() => Promise<object>>(async () => ({})),
+}))
 vi.mock('../../../src/cli/commands/install/versions.ts', () => ({
   addVersion: vi.fn<() => Promise<void>>(),
   linkedVersion: () => null,

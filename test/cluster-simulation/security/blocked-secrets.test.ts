@@ -7,7 +7,11 @@ vi.setConfig({ testTimeout: 300_000 })
 
 const token = 'tok_4fJ9xQ2mL7vB1nC8zK5w'
 const password = 'correct-horse-battery'
-const env = { API_TOKEN: '${credential:x}', DATABASE_URL: `postgres://app:${password}@db/shop`, STAGE: 'production-europe' }
+const env = {
+  API_TOKEN: '${credential:x}',
+  DATABASE_URL: `postgres://app:${password}@db/shop`,
+  STAGE: 'production-europe',
+}
 const text = (value) => ({ type: 'text', text: value })
 const blocked =
   'the call ran, but its result was blocked, because it contains a secret from the credential "x" of server desk; if that value is no secret, add "publicValues: [x]" to the entry of the server'
@@ -47,26 +51,37 @@ function play(scenario, { entry = {}, config = {} } = {}) {
       },
     }
   }
-  return simulate({ nodes: 2, scripts: { desk }, config: { mcp: { builtinTools: 'all' }, ...config } }, async (cluster) => {
-    await cluster.admin('PUT /credentials/x', { value: token })
-    const placement = { where: { node: 'n2' } }
-    await cluster.admin('POST /servers', { name: 'desk', command: 'desk', env, placement, isolation: 'session', ...entry })
-    await cluster.serverWhen('desk', ({ isServing }) => isServing)
-    const { key } = await cluster.admin('POST /keys', { name: 'ada', roles: ['client'] })
-    // Every request crosses a link.
-    const machine = cluster.machine('n1')
-    const send = (route, body?) => cluster.send(key, route, body, { machine })
-    const call = (tool, input = {}) => send(`POST /tools/desk__${tool}/call`, { arguments: input })
-    const connect = () => McpClient.connect(cluster, { key, machine, capabilities: { sampling: {}, elicitation: {} } })
-    const run = async (steps) => {
-      const { id } = await cluster.must(key, 'POST /runs', { definition: { steps } })
-      return cluster.waitFor('the run', async () => {
-        const view = await cluster.admin(`GET /runs/${id}`)
-        return view.status !== 'running' && view.status !== 'pending' && view
+  return simulate(
+    { nodes: 2, scripts: { desk }, config: { mcp: { builtinTools: 'all' }, ...config } },
+    async (cluster) => {
+      await cluster.admin('PUT /credentials/x', { value: token })
+      const placement = { where: { node: 'n2' } }
+      await cluster.admin('POST /servers', {
+        name: 'desk',
+        command: 'desk',
+        env,
+        placement,
+        isolation: 'session',
+        ...entry,
       })
-    }
-    await scenario({ cluster, key, seen, send, call, connect, run })
-  })
+      await cluster.serverWhen('desk', ({ isServing }) => isServing)
+      const { key } = await cluster.admin('POST /keys', { name: 'ada', roles: ['client'] })
+      // Every request crosses a link.
+      const machine = cluster.machine('n1')
+      const send = (route, body?) => cluster.send(key, route, body, { machine })
+      const call = (tool, input = {}) => send(`POST /tools/desk__${tool}/call`, { arguments: input })
+      const connect = () =>
+        McpClient.connect(cluster, { key, machine, capabilities: { sampling: {}, elicitation: {} } })
+      const run = async (steps) => {
+        const { id } = await cluster.must(key, 'POST /runs', { definition: { steps } })
+        return cluster.waitFor('the run', async () => {
+          const view = await cluster.admin(`GET /runs/${id}`)
+          return view.status !== 'running' && view.status !== 'pending' && view
+        })
+      }
+      await scenario({ cluster, key, seen, send, call, connect, run })
+    },
+  )
 }
 
 it('blocks every kind of result, through MCP and the HTTP API', () =>
@@ -100,7 +115,7 @@ it('passes other results whole, and masks failed ones as before', () =>
     expect((await call('fail')).body.result).toEqual({ content: [text('I have [redacted]')], isError: true })
   }))
 
-it("fails a call whose request to the client has a secret, and drops such a notification", () =>
+it('fails a call whose request to the client has a secret, and drops such a notification', () =>
   play(async ({ cluster, connect, seen }) => {
     const client = await connect()
     for (const tool of ['sample', 'confirm'])

@@ -37,7 +37,8 @@ function play(scenario, config = {}) {
     const send = (key, route, body?) => cluster.send(key, route, body, { machine })
     const read = (key) => send(key, 'POST /tools/files__read/call', { arguments: {} })
     const connect = (key, more = {}) => McpClient.connect(cluster, { key, machine, ...more })
-    const warnings = async () => (await send(adminKey, 'GET /status')).body.warnings.filter((each) => /admins/.test(each))
+    const warnings = async () =>
+      (await send(adminKey, 'GET /status')).body.warnings.filter((each) => /admins/.test(each))
     async function edit(keys) {
       cluster.machine('n2').config.mcpServers.files = { ...bare, ...keys }
       const answer = await cluster.admin('POST /config/reload', {}, { machine: cluster.machine('n2') })
@@ -101,7 +102,9 @@ it('tells the admin what to write, and serves users once a reload brings both ch
     const key = await keyOf('client')
     const client = await connect(key)
     expect(await warnings()).toEqual([
-      expect.stringMatching(/server files serves only admins, .* file of n2 .*\nsandbox: true\n.*\nsandbox: false\nisolation: shared$/s),
+      expect.stringMatching(
+        /server files serves only admins, .* file of n2 .*\nsandbox: true\n.*\nsandbox: false\nisolation: shared$/s,
+      ),
     ])
     // This changes no value, because false is the default.
     expect(JSON.stringify(await edit({ sandbox: false }))).toContain('"changed":["files"]')

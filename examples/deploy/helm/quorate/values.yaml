@@ -22,6 +22,8 @@ clusterDomain: cluster.local
 
 # Merged into cluster.yaml. A list replaces the chart's own. Refer to secrets as ${NAME}, and supply them with envFrom.
 config:
+  # A command serves only admins until its entry says whether it has a sandbox, and whose data it keeps. For example:
+  #   clock: { command: node, args: [/srv/clock.js], sandbox: false, isolation: shared }
   mcpServers: {}
 envFrom: []
 extraEnv: []

@@ -79,7 +79,11 @@ async function validate(context: CommandContext, options: ValidateOptions): Prom
     const ofGuesses = servers.flatMap((server) =>
       guessWarnings(server, terminal.env).map((warning) => `server ${server.name}: ${warning}`),
     )
-    const warnings = [...incompleteEntryWarnings(incompleteEntriesOf(config)), ...ofGuesses, ...fileWarnings(config, offers)]
+    const warnings = [
+      ...incompleteEntryWarnings(incompleteEntriesOf(config)),
+      ...ofGuesses,
+      ...fileWarnings(config, offers),
+    ]
     for (const warning of warnings) warn(terminal, warning)
     return warnings
   }

@@ -103,7 +103,12 @@ async function install(terminal: Terminal, options: Options): Promise<ExitCode> 
       return say(terminal, `an upgrade has installed Quorate ${linkedVersion(installation)}`)
     const { yes = false, dataSaved = false } = options
     if (isForService)
-      return installForService(job, { acceptsDowntime: yes, acceptsDowngrade: yes, acceptsAdminsOnly: yes, isDataSaved: dataSaved })
+      return installForService(job, {
+        acceptsDowntime: yes,
+        acceptsDowngrade: yes,
+        acceptsAdminsOnly: yes,
+        isDataSaved: dataSaved,
+      })
     await confirmDowngrade(terminal, { from: linkedVersion(installation), to: archive.manifest.version }, yes)
     await addVersion(job, { isBesideNode: false })
     await linkVersion(installation, archive.manifest.version)

@@ -36,7 +36,10 @@ async function nextEnvironment(pid: string | null): Promise<Record<string, strin
 }
 
 /** Checks the node's file as this release would at the next start, as the user of the running process. */
-export async function checkNodeFile(terminal: Terminal, pid: string): Promise<{ address: NodeAddress; config: Config }> {
+export async function checkNodeFile(
+  terminal: Terminal,
+  pid: string,
+): Promise<{ address: NodeAddress; config: Config }> {
   const env = await nextEnvironment(pid)
   const status = readFileSync(`/proc/${pid}/status`, 'utf8')
   const ids = (field: string): number[] =>

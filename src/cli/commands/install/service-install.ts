@@ -46,7 +46,12 @@ type Access = NodeAddress & { readonly otherUrls: readonly string[] }
 type SwitchRecord = { readonly change: Switch; readonly access: Access }
 
 /** What the operator has agreed to in advance. */
-type Consent = { readonly acceptsDowntime: boolean; readonly acceptsDowngrade: boolean; readonly acceptsAdminsOnly: boolean; readonly isDataSaved: boolean }
+type Consent = {
+  readonly acceptsDowntime: boolean
+  readonly acceptsDowngrade: boolean
+  readonly acceptsAdminsOnly: boolean
+  readonly isDataSaved: boolean
+}
 
 export async function installForService(job: Job, options: Consent): Promise<void> {
   const { terminal, archive, installation } = job

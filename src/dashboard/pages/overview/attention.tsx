@@ -53,7 +53,9 @@ export function Attention({ status, servers = [] }: { status: Status; servers?: 
               Reason: ({ message, advice, subject, target: [section] }) => (
                 <>
                   {/* The cluster's own warnings have no page with their whole text, and a server's cause comes last. */}
-                  <span class={subject === 'cluster' ? 'lines' : section === 'servers' ? 'wrap' : 'clamp'}>{message}</span>
+                  <span class={subject === 'cluster' ? 'lines' : section === 'servers' ? 'wrap' : 'clamp'}>
+                    {message}
+                  </span>
                   {advice && (
                     <small class="block">
                       <WithCommands text={advice} />

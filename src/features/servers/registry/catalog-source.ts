@@ -48,7 +48,11 @@ export class CatalogSource {
       const catalog = this.#builder.snapshot()
       const findAbsent: Catalog['findAbsent'] = (matches) => this.#findAbsent(catalog, matches)
       // A spread would merge the combined endpoints now.
-      this.#catalog = Object.assign(catalog, { findAbsent }, this.#adminsOnly.size > 0 && { adminsOnly: this.#adminsOnly })
+      this.#catalog = Object.assign(
+        catalog,
+        { findAbsent },
+        this.#adminsOnly.size > 0 && { adminsOnly: this.#adminsOnly },
+      )
     }
     return this.#catalog
   }

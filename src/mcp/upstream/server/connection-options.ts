@@ -10,7 +10,10 @@ import { withVolume, type ProcessVolume } from '../stdio/volume-link.ts'
 import type { ConnectionCredentials } from './accounts.ts'
 import type { ServerOptions } from './server-upstreams.ts'
 
-export type ConnectionOptions = Pick<ServerOptions, 'server' | 'links' | 'linksWith' | 'apiLinks' | 'mask' | 'findSecret'> &
+export type ConnectionOptions = Pick<
+  ServerOptions,
+  'server' | 'links' | 'linksWith' | 'apiLinks' | 'mask' | 'findSecret'
+> &
   Pick<ConnectionCredentials, 'tokens'>
 
 /** What all connections of one server share. */
