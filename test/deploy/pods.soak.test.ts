@@ -33,7 +33,11 @@ it('shrinks to one pod, which has the volume and accepts writes', async () => {
 })
 
 it('reloads the late ConfigMap of another size', async () => {
-  await kube.install({ ...values, replicas: 1, config: { ...values.config, mcpServers: { late: command('echo') } } })
+  await kube.install({
+    ...values,
+    replicas: 1,
+    config: { ...values.config, mcpServers: { late: { ...command('echo'), sandbox: false, isolation: 'shared' } } },
+  })
   kube.syncVolumes()
   await kube.until('the new server', async () => (await kube.request('GET /v1/servers/late')).body.isServing)
   expect(kube.log('quorate-0')).not.toContain('config-reload-failed')

@@ -92,7 +92,11 @@ beforeAll(async () => {
     const own = { listen, http: { ...config.http, publicUrl: url }, registry: { allowCommands: true } }
     writeFileSync(
       path.join(cwd, 'cluster.yaml'),
-      JSON.stringify({ ...config, ...own, mcpServers: { slow: server('slow') } }),
+      JSON.stringify({
+        ...config,
+        ...own,
+        mcpServers: { slow: { ...server('slow'), sandbox: false, isolation: 'auto' } },
+      }),
     )
   }
   await Promise.all([0, 1, 2].map(startNode))

@@ -160,6 +160,7 @@ it.each(releasedCharts)('upgrades the chart of $version, and restarts and scales
   const notes = {
     command: 'node',
     args: ['--input-type=module', '-e', code.replaceAll('${', () => '$${')],
+    sandbox: false,
     volume: true,
   }
   const released = { image: 'quorate:released', config: { mcpServers: { notes } } }

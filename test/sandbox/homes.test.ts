@@ -40,7 +40,7 @@ it('shares a home only among definitions that see the same secrets', async () =>
   const open = await homeWith('ops', {})
   expect(await ask('ops', 'notes__read', { path: `${licensed}/cache` })).toBe('ENOENT')
   expect(await ask('ops', 'notes__list', { path: open })).toEqual([])
-  const written = await homeWith('admin', { API_KEY: 'a-written-value' })
+  const written = await homeWith('admin', { API_KEY: 'a-value-1' })
   expect([licensed, open, written].map((home) => path.basename(home))).toEqual(['notes', 'notes+2', 'notes+3'])
 
   await send(node, 'admin', 'PUT /credentials/lic', { value: 'another-licence-value' })

@@ -58,7 +58,7 @@ it('restores a scheduled backup with one command, and the other machines join ag
   for (const machine of ['b', 'c']) await cluster.join(machine, link)
   await hasVoters('n1 n2 n3')
   const args = [path.join(repositoryRoot, 'test/fixtures/volume-server.mjs')]
-  const servers = { notes: { command: process.execPath, args, volume: true } }
+  const servers = { notes: { command: process.execPath, args, sandbox: false, volume: true } }
   appendFileSync(cluster.at('a', 'cluster.yaml'), `mcpServers: ${JSON.stringify(servers)}\n`)
   await must(['config', 'reload', '--node', 'n1'])
   await until('the server', async () => (await must(['server', 'list'])).includes('notes'))

@@ -65,10 +65,12 @@ it('starts at the newest level, and opens a data directory and a backup of 0.1.0
 async function expectLevel3(node, { key, run, paid, pending, group }, { isRestored }) {
   const [api, agent] = [frozenApi(node), frozenApi(node, key)]
   expect(await served(api, 'store__read', { arguments: { file: 'notes.txt' } })).toBe(notes.join(''))
+  // The tool returns its credential, so its result is blocked until the entry allows that.
+  await api('PATCH /servers/licensed', { publicValues: ['licence'] })
   expect(await served(api, 'licensed__whoami')).toBe('frozen-named-value')
   expect(await served(agent, 'personal__whoami')).toBe('frozen-personal-value')
   expect(await api('GET /groups/desk')).toMatchObject({ definition: group.definition })
-  await api('POST /servers/licensed/rollback', {})
+  await api('POST /servers/licensed/rollback', { version: 1 })
   await waitFor('the first version', async () => (await served(api, 'licensed__whoami')) === 'version one', 90_000)
 
   if (isRestored) await api(`POST /runs/${run}/resume`, {})

@@ -49,7 +49,12 @@ function follow(...args) {
 
 beforeAll(async () => {
   const apiKeys = Object.entries(holders).map(([name, role]) => ({ name, key: keyOf(name), roles: [role] }))
-  const a = { ...fixture('indiscreet'), env: { PASSWORD: 'planted-password' }, placement: { where: { node: 'n2' } } }
+  const a = {
+    ...fixture('indiscreet'),
+    env: { PASSWORD: 'planted-password' },
+    publicValues: ['PASSWORD'],
+    placement: { where: { node: 'n2' } },
+  }
   const auth = { apiKeys, roles: { narrow: { tools: ['a__*'], operations: ['node.*'] } } }
   cluster = await startLocalCluster({ nodes: 2, servers: { a }, config: { auth, calls: { payloads: true } } })
   ;[n1, n2] = cluster.nodes
@@ -84,14 +89,18 @@ it("finds why an MCP client's call failed with one command, through another node
   expect(await latest('bob')).toMatchObject({ error: 'mine', code: '-32000' })
 })
 
-it("masks the server's secrets in a successful result", { tags: ['soak'] }, async () => {
-  expect((await say('ada', { text: 'it is $SECRET' })).text).toContain('planted-password')
-  const shown = await withPayloads('ops', (await latest('ops')).id)
-  expect(shown).toMatchObject({
-    arguments: { isExact: true },
-    result: { text: expect.stringContaining('it is [redacted]') },
-  })
-})
+it(
+  "masks the server's secrets in the record of a successful result, also a public value",
+  { tags: ['soak'] },
+  async () => {
+    expect((await say('ada', { text: 'it is $SECRET' })).text).toContain('planted-password')
+    const shown = await withPayloads('ops', (await latest('ops')).id)
+    expect(shown).toMatchObject({
+      arguments: { isExact: true },
+      result: { text: expect.stringContaining('it is [redacted]') },
+    })
+  },
+)
 
 it('keeps no secret input of a run, and raises run_failed', { tags: ['soak'] }, async () => {
   const inputs = { type: 'object', properties: { pin: { type: 'string', writeOnly: true } } }

@@ -147,6 +147,13 @@ describe('a stdio server', () => {
     expect(paths.filter((path) => readFileSync(path).includes('planted'))).toEqual([])
   })
 
+  it('has a large result blocked if its secret is in it, and passed whole otherwise', async () => {
+    const bulk = 'some text '.repeat(100_000)
+    const say = (text) => send('ada', 'POST /v1/tools/b__say/call', { arguments: { text } })
+    expect(JSON.parse((await say(bulk)).text).result.content[0].text === bulk).toBe(true)
+    expect((await say(`${bulk}$SECRET${bulk}`)).text).toMatch(/its result was blocked, .*publicValues: \[PASSWORD\]/)
+  })
+
   it.runIf(process.platform === 'linux')("holds none of the node's files", () => {
     const groups = readdirSync(join(node.dataDir, 'children')).map((name) => Number.parseInt(name, 10))
     expect(groups).toHaveLength(4)

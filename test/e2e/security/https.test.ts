@@ -29,7 +29,7 @@ beforeAll(async () => {
   const config = {
     ...parse(read('n1/cluster.yaml')),
     listen: { http, peer, raft },
-    mcpServers: { echo: fixture('echo') },
+    mcpServers: { echo: { ...fixture('echo'), sandbox: false, isolation: 'auto' } },
   }
   writeFileSync(at('dev.json'), JSON.stringify(config))
   env['QUORATE_API_KEY'] = read('admin.key').trim()

@@ -60,7 +60,7 @@ it('builds the same versions once for another ABI, and says why a node cannot', 
 it.runIf(hasSandbox)("shows an install script neither the registry's token nor the server's secrets", async () => {
   const look = `require('child_process').execSync('env; cat ../../.npmrc ~/.npmrc ${scratch}/home/.npmrc; grep -r _auth ~ || true')`
   publish('curious', '1.0.0', ...withScript(`require('fs').writeFileSync('seen', ${look})`))
-  const entry = [...confined, '-e', 'API_KEY=server-secret-123']
+  const entry = [...confined, '-e', 'API_KEY=server-secret-123', '--set', 'publicValues=[API_KEY]']
   expect(await server('add', 'curious', ...entry, '--', 'npx', '-y', 'curious')).toMatchObject({ code: 0 })
   const [seen, key] = await run('curious', `return [fs.readFileSync(here + 'seen', 'utf8'), process.env.API_KEY]`)
   expect([seen.includes('npm_package_name=curious'), seen.includes(token), seen.includes(key)]).toEqual([
