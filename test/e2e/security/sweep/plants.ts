@@ -3,9 +3,9 @@ import { fixture } from '../../mcp-client.ts'
 
 const words = `header scheme basic-password url-password url-query flag variable node-variable dsn-variable dsn-argument
   database-url stored personal oauth-client oauth-token forwarded health-query model-key alert-url alert-header trace-header
-  write-only secret-input named-argument dsn-in-call after-at-named after-at-login after-at-in-call`
+  write-only secret-input named-argument dsn-in-call result after-at-named after-at-login after-at-in-call`
 /** Only their look shows that these are secrets. */
-const generated = 'basic-user url-path registry-url webhook cookie result'
+const generated = 'basic-user url-path registry-url webhook cookie'
 
 /** By form. Most are plain words, so that only their place can make them secret. */
 export const planted: Record<string, string> = Object.fromEntries([
@@ -18,7 +18,7 @@ export const allowances = [
   {
     forms: ['result'],
     outputs: /^(?:run\.(?:show|step|record|eval)|call\.show|snapshot\.save|data directory)/,
-    sentence: 'A value that only might be a secret passes in a successful result.',
+    sentence: 'A value that `publicValues` names passes',
   },
   {
     forms: ['write-only', 'named-argument', 'dsn-in-call', 'after-at-in-call', 'webhook'],
@@ -43,6 +43,7 @@ export function serverEntries(url: string, ledger: string) {
     // Requests go to n1, so that they cross a link.
     placement: { where: { node: 'n2' } },
     isolation: 'shared',
+    publicValues: ['RESULT_TOKEN'],
   })
   const args = [
     '--api-key',
@@ -58,8 +59,7 @@ export function serverEntries(url: string, ledger: string) {
     DSN: `app:${planted['dsn-variable']}@tcp(db)/shop`,
     DATABASE: `postgres://app:${planted['database-url']}@db/shop`,
     LICENCE: '${credential:licence}',
-    // Nothing says that this is a secret, so a result with it passes.
-    RESULT: planted['result'],
+    RESULT_TOKEN: planted['result'],
     STAGE: 'production',
   }
   const basic = (login) => ({ headers: { Authorization: `Basic ${btoa(login)}` } })
@@ -132,7 +132,7 @@ const withPin = (tool) => ({ inputs: secretInput, steps: { step: { tool, argumen
 
 export const workflows = {
   fails: { steps: { step: { tool: 'mcp__fail' } }, webhook: { verify: 'github' } },
-  judges: { steps: { step: { tool: 'stdio__guess', failWhen: 'true' } } },
+  judges: { steps: { step: { tool: 'stdio__declare', failWhen: 'true' } } },
   reveals: { steps: { step: { tool: 'stdio__reveal' } } },
   reads: {
     steps: { step: { tool: 'api__get' } },
