@@ -8,7 +8,7 @@ import { LargeJson } from '../../src/std/json/large-json.ts'
 const secret = 'open-sesame-please'
 const generated = 'Zk3vQ9xLp2RtW7bN4mY8aB1c'
 
-function finderOf(entry, { secrets = {}, env = {}, tokens = undefined } = {}) {
+function finderOf(entry, { secrets = {}, env = {}, tokens } = {}) {
   const given = 'url' in entry ? entry : { command: 'server', ...entry }
   const { server } = parseServerEntry('s', given, { env, allowEnv: Object.keys(env) })
   const filled = withCredentialValues({ ...server, secrets })

@@ -50,14 +50,14 @@ export class SecretBarrier {
   #checkAnswer(answer: Answer): Answer {
     const request = this.#requests.find(answer.id)
     if (request === undefined || isListing(request.method)) return answer
-    const error = this.#failing.get(request) ?? (isDiagnostic(answer) ? null : this.#errorFor(answer))
+    const error = this.#failing.get(request) ?? this.#errorFor(answer)
     return error === null ? answer : { kind: 'error', id: answer.id, error }
   }
 
   #errorFor(answer: Answer): JsonText | null {
     if (answer.kind === 'error') return null
     const found = this.#find(jsonOf(answer))
-    if (found === null) return null
+    if (found === null || isDiagnostic(answer)) return null
     const isQuestion = resultTypeOf(resultOutline(answer)) === 'input_required'
     return blockedSecretError(this.#options.server, isQuestion ? 'request' : 'result', found)
   }
