@@ -617,7 +617,9 @@ describe('config', () => {
     const { code, stdout, stderr } = await run(['config', 'validate', '--config', file, '--connect'])
     expect(code).toBe(1)
     expect(stdout).toMatch(/^good\tready\t\d+\t-\nbad\tfailed\t0\t.+\n$/)
-    expect(stderr).toBe(`${file} is valid; 1 of 2 servers are ready\n`)
+    const [warning, verdict] = stderr.split('\nsandbox: false\nisolation: shared\n')
+    expect(warning).toMatch(/^warning: with authentication, servers bad, good serve only admins/)
+    expect(verdict).toBe(`${file} is valid; 1 of 2 servers are ready\n`)
   })
 
   it('validate --connect reports how long it waited for a slow server', async () => {

@@ -1,4 +1,4 @@
-import { withoutJsonEscapes } from '../log/known-secrets.ts'
+import { withoutJsonEscapes } from './json-escapes.ts'
 import type { Json } from './large-json.ts'
 
 /**

@@ -1,4 +1,5 @@
 import { redacted, secretLengthMin } from '../../model/secrets.ts'
+import { controls, withoutJsonEscapes } from '../json/json-escapes.ts'
 import { TextSearch, type Span } from '../text/text-search.ts'
 
 /**
@@ -199,7 +200,6 @@ function base64Forms(bytes: Buffer): string[] {
 type Escaping = { readonly pattern: RegExp; readonly decode: (escape: string) => string }
 
 const entities: Readonly<Record<string, string>> = { amp: '&', lt: '<', gt: '>', quot: '"', apos: "'" }
-const controls: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', b: '\b', f: '\f' }
 
 /** A text without these has no escapes. */
 const mayHaveEscapes = /[%\\&\s+'"\p{Cc}]/u
@@ -214,7 +214,7 @@ const filler = String.raw`[\s+'"\\]`
 const escapings: readonly Escaping[] = [
   // URLs, also when encoded repeatedly.
   { pattern: /%(?:25){0,3}[\da-f]{2}/gi, decode: (escape) => character(escape.slice(-2), 16) },
-  // JSON and string literals, also when nested.
+  // JSON and string literals, also when nested. `withoutJsonEscapes` must do the same.
   {
     pattern: /\\+(?:u[\da-fA-F]{4}|U[\da-fA-F]{8}|x[\da-fA-F]{2}|[nrtbf])?/g,
     decode(escape) {
@@ -240,50 +240,6 @@ function character(digits: string, radix: number): string {
 
 function decode(text: string, escaping: Escaping): string {
   return text.replaceAll(escaping.pattern, escaping.decode)
-}
-
-/** Equals `decode` with the second escaping, at a cost that does not depend on the number of escapes. */
-export function withoutJsonEscapes(text: string): string {
-  const units = new Uint16Array(text.length)
-  let length = 0
-  for (let at = 0; at < text.length;) {
-    let code = text.charCodeAt(at++)
-    if (code === backslash) {
-      while (text.charCodeAt(at) === backslash) at++
-      const kind = text.charAt(at)
-      const digits = kind === 'u' ? 4 : kind === 'x' ? 2 : kind === 'U' ? 8 : 0
-      code = digits === 0 ? (controlCodes[text.charCodeAt(at)] ?? -1) : hexAt(text, at + 1, digits)
-      if (code < 0) continue
-      at += 1 + digits
-      if (code > 0xff_ff) {
-        const pair = String.fromCodePoint(Math.min(code, 0x10_ff_ff))
-        units[length++] = pair.charCodeAt(0)
-        code = pair.charCodeAt(1)
-      }
-    }
-    units[length++] = code
-  }
-  return Buffer.from(units.buffer, 0, 2 * length).toString('utf16le')
-}
-
-const backslash = 0x5c
-const controlCodes = Int8Array.from(
-  { length: 128 },
-  (_, code) => controls[String.fromCharCode(code)]?.charCodeAt(0) ?? -1,
-)
-const hexDigits = Int8Array.from({ length: 128 }, (_, code) =>
-  '0123456789abcdef'.indexOf(String.fromCharCode(code).toLowerCase()),
-)
-
-/** Negative unless all the digits are hexadecimal. */
-function hexAt(text: string, start: number, digits: number): number {
-  let value = 0
-  for (let at = start; at < start + digits; at++) {
-    const digit = hexDigits[text.charCodeAt(at)] ?? -1
-    if (digit < 0) return -1
-    value = value * 16 + digit
-  }
-  return value
 }
 
 /** The text as it is, then after each escaping is undone. */
