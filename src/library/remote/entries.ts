@@ -26,6 +26,7 @@ const nodeKeys = [
   'queueMax',
   'forwardHeaders',
   'identityHeaders',
+  'publicValues',
 ]
 
 /** Reads an `mcpServers` entry that runs without a node. Undefined if it is disabled. */

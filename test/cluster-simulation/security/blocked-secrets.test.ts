@@ -155,6 +155,22 @@ it('passes the values that publicValues names, and no others', () =>
     { entry: { publicValues: ['x'] } },
   ))
 
+it.each([
+  ['a credential', { API_TOKEN: '${credential:x}' }],
+  ['a written secret', { API_TOKEN: token }],
+])('lets only an admin declare %s of an admin public', (_, given) =>
+  play(
+    async ({ cluster, call }) => {
+      const { key } = await cluster.admin('POST /keys', { name: 'ops', roles: ['operator'] })
+      const change = { publicValues: ['API_TOKEN'] }
+      expect((await cluster.send(key, 'PATCH /servers/desk', change)).status).toBe(403)
+      await cluster.admin('PATCH /servers/desk', change)
+      await cluster.waitFor('the value', async () => (await call('env')).text.includes(token))
+    },
+    { entry: { env: given } },
+  ),
+)
+
 it("passes a user's own value, but not the team's beside it", () =>
   play(
     async ({ cluster, key, call }) => {

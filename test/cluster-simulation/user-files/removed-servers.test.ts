@@ -164,7 +164,7 @@ it('tells apart two servers that were added with one idempotency key, and points
 it('gives a restored server its stored credential and its history back', () =>
   inOffice({ nodes: 1 }, async ({ cluster, add, started, call, write, read, pass }) => {
     await cluster.admin('PUT /credentials/token', { value: 'the-stored-token' })
-    await add('home', { ...entries.home, env: { TOKEN: '${credential:token}' } })
+    await add('home', { ...entries.home, env: { TOKEN: '${credential:token}' }, publicValues: ['token'] })
     await cluster.admin('PATCH /servers/home', { timeoutMs: 5000 })
     await started('home')
     await write(adminKey, 'home', 'diary')

@@ -90,7 +90,7 @@ export function authorsOf<By>(history: readonly { readonly entry: Entry; readonl
 
 export function describeRefusal(server: string, { kind, name }: Secret): string {
   const anew =
-    'under a new command, environment, sandbox, roots, package, volume, fallback, URL, API or TLS settings, headers or health check path'
+    'under a new command, environment, sandbox, roots, package, volume, fallback, URL, API or TLS settings, publicValues, headers or health check path'
   const reasons: Record<Secret['kind'], string> = {
     credential: `has or would receive credential "${name}" ${anew}; only an admin or the principal that set the credential can make this change`,
     personal: `has or would receive its users' credential "${name}" ${anew}; only an admin can make this change`,
