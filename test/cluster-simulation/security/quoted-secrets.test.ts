@@ -1,4 +1,4 @@
-/** A server quotes the secret that it was given. Only its successful results pass it on. */
+/** A server quotes the secret that it was given. Only a successful result that is not blocked passes it on. */
 import { expect, it } from 'vitest'
 import { adminKey, simulate } from '../world/cluster.ts'
 
@@ -20,7 +20,7 @@ function script({ link }) {
 }
 
 it.each([
-  ['a named credential', { env: { TARGET: '${credential:hook}' } }],
+  ['a named credential', { env: { TARGET: '${credential:hook}' }, publicValues: ['hook'] }],
   ['a personal credential', { env: { TARGET: '${personal:hook}' } }],
   ['a variable', { env: { TARGET: hook } }],
   ['an argument', { args: [hook] }],

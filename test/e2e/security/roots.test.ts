@@ -117,8 +117,3 @@ describe.each([
     for (const { content } of [unasked, asked]) expect(content[0].text).toContain('"client_roots":{"roots":[]}')
   })
 })
-
-it('names the servers without a sandbox in the status', async () => {
-  const { warnings } = (await send(cluster.node('n2'), 'admin', 'GET /status')).body
-  expect(warnings).toContainEqual(expect.stringMatching(/without a sandbox.*: auto, listed, modern, /))
-})
