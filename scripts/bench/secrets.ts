@@ -62,7 +62,7 @@ try {
   for (const { input, calls } of cases) {
     const spent = new Map<string, number>()
     for (let round = -warmUpRounds; round < rounds; round += 1)
-      for (const server of round % 2 === 0 ? Object.keys(servers) : Object.keys(servers).reverse()) {
+      for (const server of round % 2 === 0 ? Object.keys(servers) : Object.keys(servers).toReversed()) {
         const before = cpuMs(pid) ?? NaN
         for (let at = 0; at < calls; at += 1)
           if (!(await call(server, input))) throw new Error(`a call of ${server} failed`)

@@ -10,7 +10,7 @@ import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { waitFor } from '../../wait.ts'
 import { answering, modernRequest } from '../modern-client.ts'
 import { fixture } from '../server-api.ts'
-import { apiKeysOf, keyOf, send, sendUntil } from './principals.ts'
+import { apiKeysOf, keyOf, sendUntil } from './principals.ts'
 
 const base = realpathSync(mkdtempSync(path.join(tmpdir(), 'quorate-roots-')))
 const [configured, listed, secret] = ['configured', 'listed', 'secret'].map((name) => {
