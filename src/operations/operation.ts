@@ -55,9 +55,15 @@ export type Operation<Input extends z.ZodType = z.ZodType, Output extends z.ZodT
   readonly owned?: { readonly kind: string; readonly field?: string }
   /**
    * Its result depends on the caller's catalog, so the caller's listings of personal servers are fetched first. With
-   * `namedIn`, only the tools that this input field names need to be current.
+   * `namedIn`, only the tools that this input field names need to be current. The caller's own processes are asked for
+   * their tools, or for these `lists`.
    */
-  readonly readsCatalog?: true | { readonly namedIn: string }
+  readonly readsCatalog?:
+    | true
+    | {
+        readonly namedIn?: string
+        readonly lists?: readonly ('tools' | 'prompts' | 'resources' | 'resourceTemplates')[]
+      }
   /** Where it takes and shows principals. See `features/security/people/names.ts`. */
   readonly principals?: {
     /**

@@ -142,7 +142,7 @@ export function connectLinkPorts(
 }
 
 /**
- * An operation that declares `readsCatalog` must also see the tools that only its caller has: those of personal
+ * An operation that declares `readsCatalog` must also see the entries that only its caller has: those of personal
  * servers, and of processes that run for this caller alone. This stage fetches those listings before the operation
  * runs.
  */
@@ -153,17 +153,17 @@ export function loadListingsFirst({
   const load = async (invocation: Invocation, next: Invoke): Promise<unknown> => {
     const { request } = invocation.context
     const { readsCatalog } = invocation.operation
+    const { namedIn, lists = ['tools'] as const } = typeof readsCatalog === 'object' ? readsCatalog : {}
     // With `namedIn`, only the servers whose tools that input field names are needed.
     let text: string | undefined
     const isNamed = (server: string): boolean =>
-      typeof readsCatalog !== 'object' ||
-      (text ??= JSON.stringify(invocation.input?.[readsCatalog.namedIn] ?? '')).includes(`${server}__`)
+      namedIn === undefined || (text ??= JSON.stringify(invocation.input?.[namedIn] ?? '')).includes(`${server}__`)
     const [refusal] = await Promise.all([
       listingLoader.load(request, isNamed),
-      ownListings.load(request, { list: 'tools' }),
+      ...lists.map((list) => ownListings.load(request, { list })),
     ])
     // Without the listing, the operation would wrongly report a tool that its input names as unknown.
-    if (refusal !== null && typeof readsCatalog === 'object') throw refusal
+    if (refusal !== null && namedIn !== undefined) throw refusal
     return next(invocation)
   }
   return (next) => (invocation) => (invocation.operation.readsCatalog ? load(invocation, next) : next(invocation))

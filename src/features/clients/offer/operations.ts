@@ -10,7 +10,7 @@ const counts = {
 
 export const offerShow = defineOperation({
   name: 'offer.show',
-  readsCatalog: true,
+  readsCatalog: { lists: ['tools', 'prompts', 'resources', 'resourceTemplates'] },
   summary: 'Show the servers and groups that the caller may use',
   description: 'Every principal with a role may use this operation.',
   method: 'GET',

@@ -18,7 +18,7 @@ export type TracedCall = View<typeof tracedCall>
 
 export const queryRun = defineOperation({
   name: 'query.run',
-  readsCatalog: true,
+  readsCatalog: { lists: ['tools', 'resources'] },
   summary: 'Answer a question from the resources and tools of the servers',
   description: 'A language model chooses the tool calls. The result lists the entities and calls behind the answer.',
   method: 'POST',

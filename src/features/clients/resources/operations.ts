@@ -55,7 +55,7 @@ export const resolution = match.extend({ conflicts: z.array(match).describe('Mat
 
 export const resourceGather = defineOperation({
   name: 'resource.gather',
-  readsCatalog: true,
+  readsCatalog: { lists: ['resources'] },
   summary: 'List and read the current resources of all servers, in priority order',
   method: 'POST',
   path: '/v1/resources/gather',
@@ -74,7 +74,7 @@ export const resourceGather = defineOperation({
 
 export const resourceResolve = defineOperation({
   name: 'resource.resolve',
-  readsCatalog: true,
+  readsCatalog: { lists: ['resources'] },
   summary: 'Find the server that defines an entity, and its definition',
   description: 'Searches resource names and the keys of JSON resources, five levels deep. Tolerates case and typos.',
   method: 'POST',
@@ -97,7 +97,7 @@ const serverResult = z.object({ server: z.string(), result: rawJsonObject.descri
 
 export const resourceRead = defineOperation({
   name: 'resource.read',
-  readsCatalog: true,
+  readsCatalog: { lists: ['resources', 'resourceTemplates'] },
   summary: 'Read a resource',
   method: 'POST',
   path: '/v1/resources/read',
@@ -115,7 +115,7 @@ export const resourceRead = defineOperation({
 
 export const promptGet = defineOperation({
   name: 'prompt.get',
-  readsCatalog: true,
+  readsCatalog: { lists: ['prompts'] },
   summary: 'Render a prompt by its public name',
   method: 'POST',
   path: '/v1/prompts/{name}/get',

@@ -21,7 +21,7 @@ export const toolList = defineOperation({
 
 export const promptList = defineOperation({
   name: 'prompt.list',
-  readsCatalog: true,
+  readsCatalog: { lists: ['prompts'] },
   summary: 'List the prompts of all servers',
   method: 'GET',
   path: '/v1/prompts',
@@ -33,7 +33,7 @@ export const promptList = defineOperation({
 
 export const resourceList = defineOperation({
   name: 'resource.list',
-  readsCatalog: true,
+  readsCatalog: { lists: ['resources', 'resourceTemplates'] },
   summary: 'List the resources and resource templates of all servers',
   method: 'GET',
   path: '/v1/resources',
