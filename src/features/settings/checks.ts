@@ -11,7 +11,8 @@ import { keptSecret, settingSections, type SettingSection } from '../../model/cl
 import { isObject } from '../../std/is-object.ts'
 import { sameValue } from '../../std/same-value.ts'
 import { knownAdmins } from '../security/access/core/admins.ts'
-import type { Policy, StoredAccess } from '../security/access/core/policy.ts'
+import { principalOf, type Policy, type StoredAccess } from '../security/access/core/policy.ts'
+import { misnamedKeys } from '../security/rules/core/misnamed-keys.ts'
 import { keysWithVariables, withSecrets } from './core/secrets.ts'
 import { addressesIn, isStorableAt, sectionRules, settingsIn } from './core/sections.ts'
 import { sectionBytesMax } from './operations.ts'
@@ -78,6 +79,7 @@ export function checkSections(
       problems.push(
         `auth.jwt.${path.join('.')}: unknown role "${role}"; expected one of ${[...policy.roles.keys()].join(', ')}`,
       )
+  if (problems.length === 0) problems.push(...misnamedInPolicies(ports, values.policies ?? []))
   if (problems.length > 0) throw invalid(problems)
 
   const variables = [...restored.keys()].flatMap((section) => keysWithVariables(section, written[section]))
@@ -108,6 +110,22 @@ export function requireAdmin({ access }: SettingsPorts, after: Policy, caller: P
       'conflict',
       'this change could leave the cluster without an admin; first create an admin key with "quorate key create NAME --role admin"',
     )
+}
+
+/** A stored condition may have lost its key since, and must not stand in the way of other changes. */
+function misnamedInPolicies(
+  { stored, access }: Pick<SettingsPorts, 'stored' | 'access'>,
+  policies: SectionValues['policies'],
+): string[] {
+  const earlier = stored.read('policies').value as SectionValues['policies'] | undefined
+  const before = new Map(earlier?.map(({ name, when }) => [name, when]))
+  const active = access.current.keys.flatMap((key) => (key.status === 'active' ? principalOf(key).id : []))
+  const ids = [...active, ...access.invitedFreshKeys().map((name) => `key:${name}#`)]
+  return policies.flatMap(({ name, when }) =>
+    when === null || when === before.get(name)
+      ? []
+      : misnamedKeys(when, ids).map((problem) => `policy "${name}": ${problem}`),
+  )
 }
 
 function restore(

@@ -64,6 +64,16 @@ export class PolicyStore extends FileSection<Policy> {
     return (this.merged = this.merge(now))
   }
 
+  /** The names of the fresh keys that open invitations will create. */
+  invitedFreshKeys(): string[] {
+    const now = this.#options.clock.now()
+    return this.state.tables.invitations
+      .values()
+      .flatMap(({ name, isFresh, acceptedAt, expiresAt }) =>
+        isFresh && acceptedAt === null && expiresAt > now ? name : [],
+      )
+  }
+
   protected merge(now = this.#options.clock.now()): Policy {
     return new Policy(this.state.tables, this.#ownInForce(), now, this.#stored())
   }
