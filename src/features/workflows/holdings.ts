@@ -12,7 +12,7 @@ import { boundsOf, isStopping } from './state/run-owner.ts'
 import { workflowState } from './state/module.ts'
 import { tasksOf, type RunSpec, type WorkflowTables } from './state/records.ts'
 import { parseTaskKey, stepNameOf } from './base/task-key.ts'
-import { triggerKinds } from './state/triggers.ts'
+import { allTriggers, triggerKinds } from './state/triggers.ts'
 import { holdersOfSecret } from './webhooks/secrets.ts'
 
 /** One-off runs, and the runs that a client's token has started. Their children end with them. */
@@ -126,6 +126,18 @@ export const triggerHoldings = triggerKinds.map((kind): HoldingSource => ({
       .tables[`${kind}s`].entries()
       .flatMap(([id, { context }]) => (nameOf(context) === principal.id ? [{ id }] : [])),
 }))
+
+/** Pauses the schedules and webhooks that run as this principal. Returns the workflows of those that were not paused. */
+export async function pauseTriggersOf({ module }: HoldingPorts, principal: string): Promise<string[]> {
+  const state = module(workflowState)
+  const active = allTriggers(state.tables).filter(({ context, isPaused }) => !isPaused && nameOf(context) === principal)
+  await Promise.all(
+    active.map(({ workflow, kind }) =>
+      state.propose('pauseTriggers', { name: workflow, isPaused: true, kinds: [kind] }),
+    ),
+  )
+  return [...new Set(active.map(({ workflow }) => workflow))]
+}
 
 /** The id of a secret is its revision. */
 export const webhookSecretHoldings: HoldingSource = {

@@ -9,7 +9,7 @@ import { handlePeople } from '../../features/security/people/handlers.ts'
 import { Removals } from '../../features/security/people/removals.ts'
 import { peopleState } from '../../features/security/people/state.ts'
 import { lapsedFileWarnings } from '../../features/user-data-retention/lapsed-files.ts'
-import { runsToUndo } from '../../features/workflows/holdings.ts'
+import { pauseTriggersOf, runsToUndo } from '../../features/workflows/holdings.ts'
 import type { NodeId } from '../../model/ids.ts'
 import type { HoldingPorts } from '../../state/holding-source.ts'
 import type { NodeBase, Parts } from '../parts.ts'
@@ -62,6 +62,7 @@ export function wirePeople(parts: PeopleParts, chain: () => string | null): Hold
     holdings,
     keptKeys: parts.dataOwners,
     lapsedFileWarnings: (name, successor) => lapsedFileWarnings(parts.dataOwners, parts.fileInventory, name, successor),
+    pauseTriggersOf: (id) => pauseTriggersOf(held, id),
     policiesDependingOn: async (id) => {
       const { current } = parts.policies.declared
       if (current.length === 0) return []

@@ -543,6 +543,7 @@ describe("a volume is its user's own", () => {
       await cluster.time.sleep(25_000)
       const second = await hire('ci', { roles: [...new Set(['operator', role])], fresh: false })
       await cluster.admin('POST /people/transfer', { from: 'ci', to: 'ci' })
+      await cluster.admin('POST /workflows/hook/resume', {})
 
       async function outcomeOf(workflow) {
         const finished = async () =>

@@ -27,6 +27,8 @@ export type KeyPorts = {
   readonly keptKeys: { trackedIdsOf(name: string): string[]; release(ids: readonly string[]): Promise<void> }
   /** Warns of the files of earlier keys of this name, which a new key does not get. */
   readonly lapsedFileWarnings: (name: string, successor: string) => Promise<string[]>
+  /** Returns the workflows whose schedule or webhook it has paused. */
+  readonly pauseTriggersOf: (id: string) => Promise<string[]>
   /** The names of the policies whose condition may treat a fresh key differently from this principal. */
   readonly policiesDependingOn: (id: string) => Promise<string[]>
   /** Returns the nodes that have not applied what is committed. */
@@ -51,7 +53,7 @@ export function handleKeys(operations: OperationRegistry, ports: KeyPorts): void
     const expiresAt = expiresInMs === undefined ? null : createdAt + expiresInMs
     const record = { name, roles, hash: sha256Hex(key), createdAt, createdBy: request.principal?.id ?? '', expiresAt }
     const view = keyView({ ...record, isFresh: isFresh || undefined })
-    const warnings = [...policyWarnings, ...(fresh ? [] : await ports.lapsedFileWarnings(name, view.principal))]
+    const warnings = [...policyWarnings, ...(fresh ? [] : await prepareForEarlierFiles(ports, name, view.principal))]
     const result = await state.propose(isFresh ? 'createFreshKey' : 'createKey', record, { timeoutMs })
     if (result === 'name-taken') throw nameTaken(name)
     if (result === 'full') throw tooManyKeys()
@@ -241,6 +243,23 @@ export async function successionOf(ports: KeyPorts, name: string, fresh: boolean
       `the new key would be fresh, because an earlier key ${name} has left ${left.map(({ text }) => text).join(', ')}; but ${unmatched[0]}. For the same person or program, add --take-over (fresh: false). Otherwise add --fresh, and put the new key's principal into the policy`,
     )
   return { left, isFresh, policyWarnings: unmatched.map((each) => `${each}; put the new key's principal into it`) }
+}
+
+/**
+ * Returns the warnings about the files of earlier keys of this name, which the new key `successor` does not get. If it
+ * takes over their schedules and webhooks, those would run on empty volumes. So they are paused before the key exists.
+ */
+export async function prepareForEarlierFiles(ports: KeyPorts, name: string, successor: string): Promise<string[]> {
+  const id = `key:${name}`
+  const warnings = await ports.lapsedFileWarnings(name, successor)
+  // If the name is taken, the caller gets that error instead.
+  if (warnings.length === 0 || successor !== id || activeKeysNamed(ports.access, name).length > 0) return warnings
+  const paused = await ports.pauseTriggersOf(id)
+  if (paused.length === 0) return warnings
+  return [
+    ...warnings,
+    `the schedules and webhooks of ${id} are now paused, because they would run without those files; after the transfer, run "quorate workflow resume NAME" for: ${paused.join(', ')}`,
+  ]
 }
 
 function heldByName(holdings: Holdings, id: string): HoldingViews {

@@ -29,6 +29,8 @@ export type RunBoundsPorts = {
   readonly authorization: ModuleHandle<typeof authorizationState>
   /** Whether a one-off run is this run, or has started it. */
   readonly stemsFromOneOff: (run: string) => boolean
+  /** Whether a volume of this very credential holds a file. */
+  readonly hasFiles: (principal: Principal) => boolean
   readonly clock: Clock
 }
 
@@ -70,8 +72,14 @@ export class RunBounds {
   /** The context of a new run of a schedule or a webhook, which was applied in the context `applier`. */
   contextOfTrigger(applier: RequestContext): RequestContext {
     const { principal, isOneOff } = applier
-    const successor = principal === null || isOneOff ? undefined : this.#ports.policies.current.successorOf(principal)
-    return successor === undefined ? applier : { ...applier, principal: successor }
+    if (principal === null || isOneOff) return applier
+    const policy = this.#ports.policies.current
+    const successor = policy.successorOf(principal)
+    if (successor === undefined) return applier
+    // The successor's volumes are empty until a transfer. `key create` pauses the triggers for that, but no command
+    // brings in the key of a node's file. So the runs stay with the key that has the files.
+    const isOfFile = policy.keys.some((key) => key.source === 'file' && principalOf(key).keyId === successor.keyId)
+    return isOfFile && this.#ports.hasFiles(principal) ? applier : { ...applier, principal: successor }
   }
 
   isRemoved(principal: Principal | null): boolean {

@@ -22,6 +22,7 @@ import {
   nameTaken,
   secretTaken,
   successionOf,
+  prepareForEarlierFiles,
   tooManyKeys,
 } from '../access/key-handlers.ts'
 import type { KeyPorts } from '../access/key-handlers.ts'
@@ -61,7 +62,9 @@ export function handleInvitations(operations: OperationRegistry, ports: Invitati
     const { left, isFresh, policyWarnings } = await successionOf(ports, name, input.fresh)
     const ca = input.ca === undefined ? ownCa(ports) : checkedCa(input.ca)
     // A fresh key gets its id when the invitation is accepted.
-    const fileWarnings = input.fresh ? [] : await ports.lapsedFileWarnings(name, isFresh ? 'NEW_KEY_ID' : `key:${name}`)
+    const fileWarnings = input.fresh
+      ? []
+      : await prepareForEarlierFiles(ports, name, isFresh ? 'NEW_KEY_ID' : `key:${name}`)
     const token = invitationPrefix + random.bytes(24).toString('base64url')
     const fields = { name, roles, isFresh, inviter, keyLifeMs, ca, lifeMs, hash: sha256Hex(token) }
     const result = await state.propose('invite', fields, { timeoutMs })
