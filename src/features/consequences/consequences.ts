@@ -19,7 +19,7 @@ import { OperatingError } from '../../model/operating-error.ts'
 import type { RequestContext } from '../../model/identity/principal.ts'
 import type { Proposal } from '../../model/cluster/proposal.ts'
 import { realmOf } from '../../model/identity/realm.ts'
-import { hasSharedVolume, hasUserVolumes } from '../../model/server/volume.ts'
+import { hasSharedVolume, hasUserVolumes, uncountedFilesText } from '../../model/server/volume.ts'
 import { sharingOf } from '../../model/server/sharing.ts'
 import type { Operation, OperationContext } from '../../operations/operation.ts'
 import { groupApply, groupDelete, groupShow } from '../clients/groups/operations.ts'
@@ -128,10 +128,19 @@ export class Consequences {
     })
     const { files, silentNodes } = await this.#ports.fileInventory.of(atRisk)
     const text = `files outside volumes on ${silentNodes.join(', ')} could not be counted, and may become unreachable`
-    return {
-      stored: [...files, ...this.#present.accounts()],
-      caveats: silentNodes.length === 0 ? [] : [{ kind: 'files', name: null, text }],
-    }
+    const stored = [...files, ...this.#present.accounts()]
+    if (silentNodes.length === 0) return { stored, caveats: [] }
+    const ofUpdates = atRisk.flatMap((name) => this.#uncountedFiles(name, after, silentNodes))
+    const isCovered = ofUpdates.length === atRisk.length
+    return { stored, caveats: isCovered ? ofUpdates : [...ofUpdates, { kind: 'files', name: null, text }] }
+  }
+
+  /** The warning that needs consent, if a silent node runs the server, and may have files that the next version hides. */
+  #uncountedFiles(name: string, after: Situation, silentNodes: readonly string[]): Consequence[] {
+    const next = after.servers.get(name)
+    const mayHide = this.#placesOf(name).some((each) => each.place !== 'volume' && next?.finds?.(each) === false)
+    const hosts = silentNodes.filter((node) => this.#ports.hasReplica(name, node))
+    return mayHide && hosts.length > 0 ? [{ kind: 'files', name, text: uncountedFilesText(name, hosts) }] : []
   }
 
   /** A sample of each kind of place in which the server can have files. */

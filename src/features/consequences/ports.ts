@@ -14,6 +14,7 @@ export type ConsequencePorts = Pick<WholeEntryParts, 'registry' | 'changes' | 'f
   readonly module: HoldingPorts['module']
   readonly storedSettings: StoredSettings
   readonly fileInventory: Pick<Inventory, 'of' | 'find'>
+  readonly hasReplica: (server: string, node: string) => boolean
   /** Those in force, from nodes' files and from the stored settings. */
   readonly policies: () => readonly PolicyFacts[]
   readonly hasUsableSecret: (workflow: string, webhook: WebhookState) => boolean

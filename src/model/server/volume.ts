@@ -68,6 +68,12 @@ export function unusedFilesText(server: string, what: string, isLater: boolean, 
     : `${loss}; ${rollback} returns to them`
 }
 
+/** Takes the place of that warning if the nodes did not say which files they have. It needs the same consent. */
+export function uncountedFilesText(server: string, nodes: readonly string[]): string {
+  const loss = unusedFilesText(server, 'the files that it may have saved there', false)
+  return `${nodes.join(', ')} did not answer in time, so it is possible that ${loss}; to have them counted, try again`
+}
+
 /** Whether a warning comes from `unusedFilesText`. */
 export const leavesFilesBehind = (warning: string): boolean =>
   /this version of server \S+ does not use (?:the )?files /.test(warning)

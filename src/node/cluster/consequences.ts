@@ -72,6 +72,7 @@ function portsOf(parts: ConsequenceParts): ConsequencePorts {
     registry,
     storedSettings,
     changes: new RegistryChanges(registry, () => cluster.state.replicasByServer(), { authority: parts.trust }),
+    hasReplica: (server, node) => cluster.state.replicasByServer().get(server)?.has(node) === true,
     facts: () => ({
       authentication: access.isEnabled,
       guards: registry.config.registry,

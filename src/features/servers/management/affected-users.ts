@@ -55,7 +55,7 @@ export class AffectedUsers {
 
   /** The plan of an update, with warnings of the users who would get a new process and of files left behind. */
   async forecast(revision: Revision): Promise<Forecast> {
-    const { registry, replicas, reachable } = this.#parts
+    const { registry } = this.#parts
     const { entry, server, stored, written } = revision
     const planned = planUpdate(this.#parts, revision)
     const keepsUnits = sameValue(entry.policy.placement.resources, server.placement.resources)
@@ -67,15 +67,8 @@ export class AffectedUsers {
     const silent = affected.filter((node) => answers.get(node) === null)
     const warnings = users === 0 || revision.isDisabled ? [] : [newProcesses(users, server.link.kind, silent)]
     const hasOtherSecrets = seesOtherSecrets({ ...entry.policy, written: stored }, { ...server, written })
-    // A lower `volume.bytesMax` replaces no process, but can take the code out of the volume at the next start.
-    const keepsProcesses = affected.length === 0
-    const hosts = keepsProcesses
-      ? [...(replicas().get(entry.name)?.keys() ?? [])].filter((node) => reachable(node as NodeId))
-      : affected.filter((node) => answers.get(node))
-    const { tables: versions } = registry.state
-    const update = { before: entry.policy, after: server, keepsProcesses, versions }
-    const ask = (host: string): Promise<string[]> => lostFileWarnings(this.#parts.rpc, update, host as NodeId)
-    const lost = new Set((await Promise.all(hosts.map(ask))).flat())
+    const update = { before: entry.policy, after: server, versions: registry.state.tables }
+    const lost = await lostFileWarnings(this.#parts.rpc, update, affected as NodeId[])
     return {
       plan: { ...plan, users },
       warnings: [

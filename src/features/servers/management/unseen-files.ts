@@ -8,16 +8,16 @@ import type { ConfiguredServer } from '../../../model/server/configured-server.t
 import { keptFilesPrefix, unseenFilesPrefix } from '../../../model/server/package.ts'
 import type { ServerPolicy } from '../../../model/server/server-policy.ts'
 import { pendingUpload } from '../../../model/server/upload.ts'
-import { hasUserVolumes, unusedFilesText } from '../../../model/server/volume.ts'
+import { hasUserVolumes, uncountedFilesText, unusedFilesText } from '../../../model/server/volume.ts'
 import type { Rpc } from '../../../net/peers/rpc.ts'
 import { termsOf } from '../packages/core/layout.ts'
-import { readFilesLostBy, readUnseenFiles } from '../packages/views.ts'
+import { readFilesLostBy, readUnseenFiles, type LostFiles } from '../packages/views.ts'
 import { versionStartedWith, type VersionTables } from '../registry/state/versions.ts'
 import { asNull } from './diagnostics.ts'
 
 const showTimeoutMs = 2000
-/** The node unpacks the next upload. If that takes longer, the end of the update still names the files. */
-const forecastTimeoutMs = 5000
+/** The node unpacks the next upload. */
+const forecastTimeoutMs = 10_000
 
 const whyHidden =
   'possible causes are a link from node_modules into its own code, over 40,000 entries there, and an update under an earlier release'
@@ -57,26 +57,33 @@ export async function unseenFileWarnings(rpc: Rpc, policy: ServerPolicy, node: N
 export type Update = {
   readonly before: ServerPolicy
   readonly after: ConfiguredServer
-  readonly keepsProcesses: boolean
   readonly versions: VersionTables
 }
 
-/** For the plan of an update. `features/consequences` warns if the server loses its volume, or its path to it. */
+/** For the plan of an update that replaces the processes on these nodes. `features/consequences` warns if the server loses its volume, or its path to it. */
 export async function lostFileWarnings(
   rpc: Rpc,
-  { before, after, keepsProcesses, versions }: Update,
-  node: NodeId,
+  { before, after, versions }: Update,
+  nodes: readonly NodeId[],
 ): Promise<string[]> {
   const { name: server, package: code } = after
   if (!before.package || !before.volume || !after.volume || hasUserVolumes(before) !== hasUserVolumes(after)) return []
-  if (keepsProcesses && after.volume.bytesMax >= before.volume.bytesMax) return []
   if (code?.upload === pendingUpload) return []
   const next = { hasPackage: Boolean(code), upload: code?.upload ?? null, installs: code?.install === true }
   const query = { server, ...next, terms: { ...termsOf(after), bytesMax: null } }
-  const lost = await rpc.request(node, readFilesLostBy, query, { timeoutMs: forecastTimeoutMs }).catch(asNull)
-  const kept = keptWarning(server, lost?.kept ?? [], hasUserVolumes(after))
-  if (lost === null || lost.files.length === 0) return kept
-  const what = `files in its volume (${lost.files.join(', ')}), because it does not run from the directory that has them`
-  const version = versionStartedWith(versions, server, lost.startedWith)
-  return [unusedFilesText(server, code ? `${what}; ${whyHidden}` : what, keepsProcesses, version), ...kept]
+  const warningsOf = (lost: LostFiles | null): string[] => {
+    const kept = keptWarning(server, lost?.kept ?? [], hasUserVolumes(after))
+    if (lost === null || lost.files.length === 0) return kept
+    const what = `files in its volume (${lost.files.join(', ')}), because it does not run from the directory that has them`
+    const version = versionStartedWith(versions, server, lost.startedWith)
+    return [unusedFilesText(server, code ? `${what}; ${whyHidden}` : what, false, version), ...kept]
+  }
+  const answers = await Promise.all(
+    nodes.map((node) =>
+      rpc.request(node, readFilesLostBy, query, { timeoutMs: forecastTimeoutMs }).then(warningsOf, asNull),
+    ),
+  )
+  // Every replica has the same directories in its volumes, so one answer is enough.
+  if (nodes.length > 0 && answers.every((answer) => answer === null)) return [uncountedFilesText(server, nodes)]
+  return [...new Set(answers.flatMap((answer) => answer ?? []))]
 }
