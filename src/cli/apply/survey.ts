@@ -276,6 +276,6 @@ function withKeysForFlags(note: string): string {
     .replace(/use --replicas.*/, 'set placement.replicas')
     .replace('--no-package', '"package: false"')
     .replace('--no-install', '"install: false" under package')
-    .replace(/ \(--install from .*\)/, '')
+    .replace(' (--install)', '')
     .replace('--install', 'package.install')
 }

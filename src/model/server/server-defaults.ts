@@ -83,10 +83,19 @@ function stateKeysOf(entry: Entry, state: StateAnswer): Entry {
   return volume === undefined && state !== 'stateless' && isSingle ? { volume: defaultVolume([entry]) } : {}
 }
 
+const teamVolumeNote =
+  "keeps the team's data: all users share one process and one volume; for a volume for each user, set volume.per to principal"
+
+/** Says whose volume it is, if a change has turned `before` into an entry with the team's. */
+export function newTeamVolumeNotes(before: Entry, after: Entry): string[] {
+  const isTeams = (entry: Entry): boolean => Boolean(entry['volume']) && !hasUserVolumesKey(entry)
+  return isTeams(after) && !isTeams(before) ? [teamVolumeNote] : []
+}
+
 function stateNoteOf(entry: Entry): string {
   if (hasUserVolumesKey(entry))
     return "keeps each person's data: each gets a process and a volume; for the team's data use --volume, and for none use --stateless"
-  if (entry['volume']) return "keeps the team's data: all users share one process and one volume"
+  if (entry['volume']) return teamVolumeNote
   return entry['isolation'] === 'shared'
     ? 'keeps no data: all users share its process'
     : 'has no volume, so its files stay on one node'
@@ -268,11 +277,11 @@ export function withoutDeclinedInstall(packaged: unknown): unknown {
 
 /**
  * The `volume` key of a server that is given one. A server that is never told of the directory gets it as its home.
- * `entries` are the new entry, and the one that it changes.
+ * `entries` are the new entry, and the one that it changes. `settings` are those that the user has given.
  */
-export function defaultVolume(entries: readonly Entry[]): Entry {
+export function defaultVolume(entries: readonly Entry[], settings: Entry = {}): Entry {
   const isTold = entries.some(({ args, env, cwd, transport }) =>
     new RegExp(`${volumeVariable}|"HOME":`).test(JSON.stringify([args, env, cwd, transport])),
   )
-  return newVolume(!isTold)
+  return newVolume(typeof settings['home'] === 'boolean' ? settings['home'] : !isTold)
 }

@@ -20,7 +20,7 @@ import { AffectedUsers } from '../../features/servers/management/affected-users.
 import { Diagnostics } from '../../features/servers/management/diagnostics.ts'
 import { Refusals } from '../../features/servers/management/refusals.ts'
 import { handleServerFiles } from '../../features/servers/definition-files/handlers.ts'
-import { handleServerChanges, handleServers } from '../../features/servers/management/handlers.ts'
+import { handleServerChanges, handleServers, type ReaderRights } from '../../features/servers/management/handlers.ts'
 import { ServerQueries } from '../../features/servers/management/queries.ts'
 import { reportServers } from '../../features/servers/management/reporting.ts'
 import type { ServerViewParts } from '../../features/servers/management/views.ts'
@@ -287,7 +287,13 @@ function serveOperations(
     processes: () => connections.programs.records.running,
     wasInCall: (server, time) => parts.servers.measurements.wasInCall(server, time),
   })
-  handleServers(operations, queries, (request) => parts.access.allows(request, 'operate'))
+  // No operator can change an entry in a node's file, and so none can get at its `env`.
+  const seesArguments: ReaderRights['seesArguments'] = (request, server) =>
+    parts.access.allows(request, registry.entries.get(server)?.source === 'api' ? 'operate' : 'admin')
+  handleServers(operations, queries, {
+    isOperator: (request) => parts.access.allows(request, 'operate'),
+    seesArguments,
+  })
   handleServerFiles(operations)
   const affected = new AffectedUsers({
     ...views,
@@ -305,6 +311,7 @@ function serveOperations(
     queries,
     views,
     readBlob: (blob) => parts.blobs.read(blob),
+    seesArguments,
     seesAllTools: (request) => parts.access.allows(request, 'read'),
     userSearch: (server, { request, signal }) =>
       parts.access.allows(request, 'admin')

@@ -119,7 +119,7 @@ function operationsOver(scripted: Scripted, metrics: Metrics): OperationRegistry
           .map((it) => ({ ...it, warnings: [] }))
           .find((it) => it.name === name),
     },
-    () => true,
+    { isOperator: () => true, seesArguments: () => true },
   )
   handleTools(operations, {
     catalog: () => ({

@@ -18,7 +18,5 @@ export const update = (name: string, files: Record<string, string>, ...flags: st
 export const write = (name: string, file: string) => run(name, `fs.writeFileSync(${file}, 'mine')`, { tool: 'write' })
 export const read = (name: string, file: string) =>
   run(name, `return fs.existsSync(${file}) && fs.readFileSync(${file}, 'utf8')`)
-export const setLimit = (name: string, limit: string, ...flags: string[]) =>
-  quorate('server', 'update', name, '--set', `volume.bytesMax=${limit}`, '--yes', ...flags)
 export const warningsOf = async (name: string) =>
   (await api(running(), `GET /servers/${name}`)).body.warnings.join('\n')

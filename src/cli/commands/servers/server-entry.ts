@@ -37,8 +37,14 @@ export type EntryOptions = Readonly<
 
 type Entry = Record<string, unknown>
 
-/** `platform` is that of the nodes. A new server may take a file's only entry, whatever its name. */
-type Context = { readonly platform?: string; readonly isNew?: boolean }
+type Context = {
+  /** That of the nodes. */
+  readonly platform?: string
+  /** A new server may take a file's only entry, whatever its name. */
+  readonly isNew?: boolean
+  /** Gets the entry if neither a file nor `--volume` has chosen its volume, which can then only come from `--set`. */
+  readonly completeVolume?: (entry: Entry) => Promise<Entry>
+}
 
 export function takesEntry(command: Command): Command {
   const collect = (value: string, values: string[] = []): string[] => [...values, value]
@@ -118,6 +124,7 @@ export async function entryFrom(
   set(['domains'], given.domain)
   for (const [path, value] of sandboxKeysOf(given, entry['sandbox'])) set(path, value)
   for (const [path, value] of packageKeysOf(given, entry['package'])) set(path, value)
+  const hasChosenVolume = Boolean(entry['volume'])
   for (const [key, value] of pairs('--set', given.set, /=/))
     set(key.split('.'), parseOrThrow(`--set ${key}`, value, 'yaml'))
   if (
@@ -128,7 +135,7 @@ export async function entryFrom(
       'bad-request',
       `give a URL, a command after --, --file or other options; ${given.url === undefined ? 'see --help' : "--url names the Quorate node, and the server's URL follows its name"}`,
     )
-  return entry
+  return hasChosenVolume ? entry : ((await given.completeVolume?.(entry)) ?? entry)
 }
 
 function listenOption(text: string): ListenSettings {

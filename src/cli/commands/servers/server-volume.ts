@@ -128,12 +128,12 @@ export async function withVolumeKey<Entry extends Readonly<Record<string, unknow
   verb: 'add' | 'update',
 ): Promise<Entry> {
   const given = isObject(entry['volume']) ? entry['volume'] : {}
-  if (!(options as EntryOptions).volume || !entry['volume'] || 'home' in given) return entry
+  if (!(options as EntryOptions).volume || !entry['volume']) return entry
   const stored = (verb === 'update' ? (await client.call(serverShow, { name })).definition : null) ?? {}
-  const key = defaultVolume([entry, stored])
+  const key = defaultVolume([entry, stored], given)
   // The limits of a volume that exists stay as they are.
   const added = stored['volume'] ? { ...(key['home'] === true && { home: true }) } : key
-  if (key['home'] === true)
+  if (key['home'] === true && !('home' in given))
     say(terminal, `the volume is the $HOME of server ${name}; to keep its usual home, use --set volume.home=false`)
   return { ...entry, volume: { ...added, ...given } }
 }

@@ -49,6 +49,7 @@ import { followInstall, installFailure, packageWithCommand, sayPackage } from '.
 import { takesAllowances, type SandboxOptions } from './server-sandbox.ts'
 import { addLoginVerbs } from './server-login.ts'
 import { withUserVolumes } from './server-user-volumes.ts'
+import { withVolumeAroundSettings } from './server-volume-settings.ts'
 import { addVolumeVerbs, withVolumeKey } from './server-volume.ts'
 import { noteReplacedEnvironment, takesUpload, withUpload } from './server-upload.ts'
 import { addPinVerbs } from './server-pins.ts'
@@ -266,7 +267,13 @@ async function inputOf(invocation: ServerInvocation, verb: 'add' | 'update'): Pr
   if (bundle !== undefined && options.upload !== undefined)
     throw new OperatingError('bad-request', `${bundle} is a bundle with its own code; remove --upload`)
   const platform = process.platform === 'darwin' && namesLoopback(new URL(client.url).hostname) ? 'darwin' : 'linux'
-  const given = await entryFrom(terminal, name, { ...options, target, platform, isNew: verb === 'add' })
+  const given = await entryFrom(terminal, name, {
+    ...options,
+    target,
+    platform,
+    isNew: verb === 'add',
+    completeVolume: (entry) => withVolumeAroundSettings({ client, name, options }, entry, verb),
+  })
   const entry = bundle === undefined ? await withUploadedDocument(client, given) : given
   const uploading = { ...invocation, options: { ...invocation.options, upload: bundle ?? options.upload } }
   return withUserVolumes(invocation, { ...(await withUpload(uploading, entry, verb)), name }, verb)

@@ -3,6 +3,7 @@ import {
   leavesStateOpen,
   lostSessionDefault,
   newServerDefaults,
+  newTeamVolumeNotes,
   type ClusterFacts,
 } from '../../../model/server/server-defaults.ts'
 import type { Clock } from '../../../std/clock.ts'
@@ -31,11 +32,18 @@ import {
   serverRollback,
   serverShow,
 } from './operations.ts'
+import { withoutArguments } from '../registry/masking.ts'
 import type { ServerQueries } from './queries.ts'
 import type { ServerViewParts } from './views.ts'
 import { handleWholeEntries } from './whole-entries.ts'
 import type { FindUsers } from '../tool-history/views.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+
+export type ReaderRights = {
+  readonly isOperator: (request: RequestContext) => boolean
+  /** Whether the caller may see the `args` of this server. */
+  readonly seesArguments: (request: RequestContext, server: string) => boolean
+}
 
 /**
  * Handles the operations that inspect servers. Only an operator reads the stderr of a principal's own process, or what
@@ -44,12 +52,18 @@ import { OperatingError } from '../../../model/operating-error.ts'
 export function handleServers(
   operations: OperationRegistry,
   queries: ServerQueries,
-  isOperator: (request: RequestContext) => boolean,
+  { isOperator, seesArguments }: ReaderRights,
 ): void {
   operations.register(serverList, async (filter, { request }) => ({
     servers: await queries.list(filter, isOperator(request)),
   }))
-  operations.register(serverShow, ({ name }, { request }) => show(queries, name, [], isOperator(request)))
+  operations.register(serverShow, async ({ name }, { request }) => {
+    const server = await show(queries, name, [], isOperator(request))
+    const { definition } = server
+    return definition === null || seesArguments(request, name)
+      ? server
+      : { ...server, definition: withoutArguments(definition) }
+  })
   operations.register(serverMatrix, () => queries.matrix())
   operations.register(serverLogs, (query, { request }) => queries.logs({ ...query, showsPrivate: isOperator(request) }))
   operations.register(serverFollow, async (query, { request }) =>
@@ -67,6 +81,7 @@ export function handleServerChanges(
     affected,
     hasAuthentication,
     seesAllTools,
+    seesArguments,
     userSearch,
     changedEntries,
     readBlob,
@@ -88,7 +103,7 @@ export function handleServerChanges(
     isAlone: views.nodes().length === 1,
   })
 
-  handleWholeEntries(operations, { registry, changes, queries, affected, facts })
+  handleWholeEntries(operations, { registry, changes, queries, affected, facts, seesArguments })
   operations.register(serverAdd, async ({ name, state, ...entry }, context) => {
     const given = { ...entry, ...commandOf(entry) }
     const answer = state ?? (context.via === 'mcp' || leavesStateOpen(given) ? 'unknown' : undefined)
@@ -96,7 +111,9 @@ export function handleServerChanges(
       keys,
       notes = [],
       hostNotes = [],
-    } = answer === undefined ? { keys: lostSessionDefault(given, state) } : newServerDefaults(given, answer, facts())
+    } = answer === undefined
+      ? { keys: lostSessionDefault(given, state), notes: newTeamVolumeNotes({}, given) }
+      : newServerDefaults(given, answer, facts())
     const warnings = await changes.add(name, { ...entry, ...keys }, context)
     // An agent's next step is to call the new tools.
     if (context.via === 'mcp') await until(() => hasSettled(queries.view(name)), startWaitMs, context)
@@ -111,12 +128,16 @@ export function handleServerChanges(
       const resolvesAgain = isFloating(revision.server) && asksForLatest(registry, revision)
       const before = registry.entries.get(name)?.policy
       const atRisk = resolvesAgain ? newerPackageWarnings(before, revision.server, shown.warnings) : []
-      return { ...shown, warnings: [...shown.warnings, ...atRisk], rolloutId: null, plan }
+      const notes = [...shown.notes, ...teamVolumeNotes(name, revision.stored, revision.written)]
+      return { ...shown, notes, warnings: [...shown.warnings, ...atRisk], rolloutId: null, plan }
     }
+    const { volume } = registry.entries.get(name)?.policy ?? {}
     const changed = await changes.update(name, patch, context)
     if (patch.disabled === true) await withdrawn(name, context)
     const stale = patch.disabled === false ? await changedEntries(name) : []
-    return { ...changed, ...(await show(queries, name, [...changed.warnings, ...stale])) }
+    const shown = await show(queries, name, [...changed.warnings, ...stale])
+    const notes = patch.volume ? teamVolumeNotes(name, { volume }, shown.definition ?? {}) : []
+    return { ...changed, ...shown, notes: [...shown.notes, ...notes] }
   })
   operations.register(serverAllow, async ({ name, hosts, ...paths }, context) => {
     const changed = await changes.allow(name, { allowHosts: hosts, ...paths }, context)
@@ -140,7 +161,10 @@ export function handleServerChanges(
     changes.registered(name)
     const packageChanges = packagesOf && (await changedVersionsOf(registry, { name, version: packagesOf }, readBlob))
     const versions = {
-      ...historyView(views, name, view?.isServing === true),
+      ...historyView(views, name, {
+        isServing: view?.isServing === true,
+        showsArguments: seesArguments(context.request, name),
+      }),
       ...(packageChanges && { packageChanges }),
     }
     if (!seesAllTools(context.request))
@@ -165,7 +189,7 @@ export function handleServerChanges(
   })
 }
 
-type ChangeParts = {
+type ChangeParts = Pick<ReaderRights, 'seesArguments'> & {
   readonly readBlob: ReadBlob
   readonly changes: RegistryChanges
   readonly queries: ServerQueries
@@ -179,6 +203,10 @@ type ChangeParts = {
   /** Warns of the nodes whose file has another entry than the one in force. */
   readonly changedEntries: (server: string) => Promise<string[]>
   readonly clock: Clock
+}
+
+function teamVolumeNotes(name: string, ...change: Parameters<typeof newTeamVolumeNotes>): string[] {
+  return newTeamVolumeNotes(...change).map((note) => `server ${name} ${note}`)
 }
 
 const withdrawWaitMs = 2000

@@ -3,10 +3,13 @@ import type { z } from 'zod'
 import { commandOf, parseServerEntry } from '../../../config/server-entry.ts'
 import { withKeptDefaults } from '../../../model/server/kept-defaults.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { keptSecret } from '../../../model/cluster/settings.ts'
+import type { RequestContext } from '../../../model/identity/principal.ts'
 import { redacted } from '../../../model/secrets.ts'
 import {
   isCommand,
   newServerDefaults,
+  newTeamVolumeNotes,
   suitsDefaultInstall,
   uploadKeysOf,
   withInstallKey,
@@ -17,7 +20,7 @@ import type { OperationRegistry } from '../../../operations/registry.ts'
 import type { RegistryChanges } from '../registry/changes.ts'
 import { checkInput } from '../registry/entry-patch.ts'
 import { withPlaceholders, withSecrets } from '../registry/kept-secrets.ts'
-import { maskDefinition } from '../registry/masking.ts'
+import { maskDefinition, withoutArguments } from '../registry/masking.ts'
 import { openEntry } from '../registry/registration.ts'
 import type { Registry } from '../registry/registry.ts'
 import { changedPaths, valueAt } from '../rollout/core/differences.ts'
@@ -28,6 +31,7 @@ import type { Revision } from '../registry/revisions.ts'
 import { withKeptDigest, withoutDownloadedDigest } from '../registry/api-document.ts'
 
 export type WholeEntryParts = {
+  readonly seesArguments: (request: RequestContext, server: string) => boolean
   readonly registry: Registry
   readonly changes: RegistryChanges
   readonly queries: ServerQueries
@@ -56,13 +60,14 @@ export function handleWholeEntries(operations: OperationRegistry, parts: WholeEn
       throw new OperatingError('revision-mismatch', `server "${name}" is not at revision ${ifRevision}; read it again`)
     return present === undefined ? add(parts, given, context) : replace(parts, given, context)
   })
-  operations.register(serverExport, async ({ name }, { timeoutMs }) => {
+  operations.register(serverExport, async ({ name }, { request, timeoutMs }) => {
     await registry.state.barrier(timeoutMs)
     const { disabled } = changes.registered(name)
+    const entry = withDeclinedInstall(withPlaceholders(name, withoutDownloadedDigest(storedEntry(registry, name))))
     return {
       name,
       entry: {
-        ...withDeclinedInstall(withPlaceholders(name, withoutDownloadedDigest(storedEntry(registry, name)))),
+        ...(parts.seesArguments(request, name) ? entry : withoutArguments(entry, keptSecret)),
         ...(disabled && { disabled }),
       },
     }
@@ -118,6 +123,7 @@ async function replace(parts: WholeEntryParts, given: Given, context: OperationC
         'no longer has its dependencies installed once, because the new command does not get that default; to keep it, write "install: true"',
       ]
     : []
+  defaults.push(...newTeamVolumeNotes(next.stored, next.written))
   const outcome = { ...nothing, action: 'change', revision, plan, defaults } as const
   if (dryRun) return { ...outcome, warnings: [...next.warnings, ...warnings, ...notes] }
   const changed = await (isSame

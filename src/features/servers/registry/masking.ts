@@ -19,6 +19,17 @@ export function maskDefinition(name: string, entry: Entry, variables: Variables 
   })
 }
 
+/**
+ * The entry for a reader who cannot change the server. A password in `args` can be any word, so no guess finds them all,
+ * and each argument is hidden as the values of `env` are.
+ */
+export function withoutArguments(entry: Entry, placeholder: string = redacted): Entry {
+  return mapValues(entry, (value, key) => {
+    if (key === 'transport' && isObject(value)) return withoutArguments(value, placeholder)
+    return key === 'args' && Array.isArray(value) ? value.map(() => placeholder) : value
+  })
+}
+
 /** Other keys hold digests, ids and names of tools, which look like generated tokens. */
 const keysWithTokens = ['command', 'args', 'url', 'endpoints', 'healthCheck']
 

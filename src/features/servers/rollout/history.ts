@@ -3,7 +3,7 @@ import { nameOfAuthor } from '../../../model/identity/caller.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { View } from '../../../operations/operation.ts'
 import { packageViewOf, type PackageViewParts } from '../packages/views.ts'
-import { maskDefinition } from '../registry/masking.ts'
+import { maskDefinition, withoutArguments } from '../registry/masking.ts'
 import { openEntry } from '../registry/registration.ts'
 import type { Registry } from '../registry/registry.ts'
 import { historyOf, type Version, type VersionStatus } from '../registry/state/versions.ts'
@@ -15,7 +15,7 @@ import { failureText } from './views.ts'
 export function historyView(
   parts: PackageViewParts,
   name: string,
-  isServing: boolean,
+  { isServing, showsArguments }: { readonly isServing: boolean; readonly showsArguments: boolean },
 ): View<typeof serverHistory.output> {
   const { registry } = parts
   const history = historyOf(registry.state.tables, name)
@@ -39,7 +39,7 @@ export function historyView(
       reason: failure === null || status === 'healthy' ? '' : failureText(failure),
       changed: isResolvedAnew && !keys.some((key) => key.startsWith('package')) ? [...keys, 'package'] : keys,
       package: packageViewOf(parts, packageStatus),
-      definition: entry && maskDefinition(name, entry),
+      definition: entry && maskDefinition(name, showsArguments ? entry : withoutArguments(entry)),
     }
   })
   return { versions }
