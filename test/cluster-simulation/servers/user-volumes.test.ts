@@ -480,47 +480,42 @@ describe("a volume is its user's own", () => {
     }),
   )
 
-  it.each(['keys/', 'people/key:'])('is not created again by a call that was queued during DELETE /%sada', (path) =>
-    scenario(
-      { concurrencyMax: 1 },
-      async ({ cluster, hire, owners }) => {
-        const ada = await hire('ada')
-        await ada.add('note')
-        void ada.call('add', { note: 'slow', ms: 3000 })
-        await cluster.time.sleep(200)
-        const queued = ['one', 'two', 'three'].map((note) => ada.send('add', { note }))
-        await cluster.time.sleep(500)
-        await cluster.admin(`DELETE /${path}ada`)
-        const answers = await Promise.all(queued)
-        expect(owners()).toEqual([])
-        expect(answers.filter(({ error }) => error === undefined)).toEqual([])
-        const { replicas } = await cluster.admin('GET /servers/s')
-        expect(replicas.map(({ isServing }) => isServing)).toEqual([true, true, true])
-        expect(await (await hire('bob')).add('own')).toBe('own')
-      },
-      path === 'keys/' ? revocationDeletes : {},
-    ),
+  it.each([
+    ['keys/', ['key:ada']],
+    ['people/key:', []],
+  ])('is not written or created again by a call that was queued during DELETE /%sada', (path, remaining) =>
+    scenario({ concurrencyMax: 1 }, async ({ cluster, hire, owners }) => {
+      const ada = await hire('ada')
+      await ada.add('note')
+      void ada.call('add', { note: 'slow', ms: 3000 })
+      await cluster.time.sleep(200)
+      const queued = ['one', 'two', 'three'].map((note) => ada.send('add', { note }))
+      await cluster.time.sleep(500)
+      await cluster.admin(`DELETE /${path}ada`)
+      const answers = await Promise.all(queued)
+      expect(owners()).toEqual(remaining)
+      expect(answers.filter(({ error }) => error === undefined)).toEqual([])
+      const { replicas } = await cluster.admin('GET /servers/s')
+      expect(replicas.map(({ isServing }) => isServing)).toEqual([true, true, true])
+      expect(await (await hire('bob')).add('own')).toBe('own')
+    }),
   )
 
   it.each(['/runs', '/workflows/w/runs'])('is not created again by a queued step after POST %s', (path) =>
-    scenario(
-      { concurrencyMax: 1 },
-      async ({ cluster, hire, owners }) => {
-        const ada = await hire('ada', { roles: ['admin'] })
-        await ada.add('note')
-        void ada.call('add', { note: 'slow', ms: 3000 })
-        await cluster.time.sleep(200)
-        const definition = { name: 'w', steps: { add: { tool: 's__add', arguments: { note: 'late' } } } }
-        await cluster.admin('PUT /workflows/w', definition)
-        const body = path === '/runs' ? { definition } : {}
-        for (let count = 0; count < 4; count += 1) await cluster.must(ada.key, `POST ${path}`, body)
-        await cluster.time.sleep(500)
-        await cluster.admin('DELETE /keys/ada')
-        await cluster.time.sleep(20_000)
-        expect(owners()).toEqual([])
-      },
-      revocationDeletes,
-    ),
+    scenario({ concurrencyMax: 1 }, async ({ cluster, hire, owners }) => {
+      const ada = await hire('ada', { roles: ['admin'] })
+      await ada.add('note')
+      void ada.call('add', { note: 'slow', ms: 3000 })
+      await cluster.time.sleep(200)
+      const definition = { name: 'w', steps: { add: { tool: 's__add', arguments: { note: 'late' } } } }
+      await cluster.admin('PUT /workflows/w', definition)
+      const body = path === '/runs' ? { definition } : {}
+      for (let count = 0; count < 4; count += 1) await cluster.must(ada.key, `POST ${path}`, body)
+      await cluster.time.sleep(500)
+      await cluster.admin('DELETE /people/key:ada')
+      await cluster.time.sleep(20_000)
+      expect(owners()).toEqual([])
+    }),
   )
 
   it.each([
