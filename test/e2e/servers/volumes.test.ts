@@ -56,7 +56,17 @@ it('adds a volume to a running server, and keeps it through an update and a cras
   await api(entry(), 'POST /v1/servers', { name: 'notes', ...scripted, isolation: 'auto', rollout: { healthyMs: 0 } })
   await hostOf('notes')
   expect(
-    await cli('server', 'update', 'notes', '--yes', '--set', 'volume.bytesMax=1MiB', '--set', 'cwd=${QUORATE_VOLUME}'),
+    await cli(
+      'server',
+      'update',
+      'notes',
+      '--yes',
+      '--volume',
+      '--set',
+      'volume.bytesMax=1MiB',
+      '--set',
+      'cwd=${QUORATE_VOLUME}',
+    ),
   ).toMatchObject({ code: 0 })
   await hostOf('notes')
   await run(`fs.writeFileSync('note', 'kept')`)
