@@ -122,3 +122,16 @@ it('gives each user a process on the same port, and keeps their files when a nod
   await killNodeOf('ada')
   for (const who of ['ada', 'bob']) expect(await run(`return fs.readFileSync(${file}, 'utf8')`, who)).toBe(who)
 })
+
+it('stores what a server saves on SIGTERM, and no half of a file whose call has lost its response', async () => {
+  await added('--listen', '8000')
+  const read = `return fs.readFileSync('/volume/note', 'utf8')`
+  await run(`process.on('SIGTERM', () => (fs.writeFileSync('/volume/note', 'saved'), process.exit()))`)
+  await succeeds('server', 'restart', name)
+  expect(await run(read)).toBe('saved')
+  // Go opens a file for reading too, so only the running call protects it.
+  const tear = `fs.writeSync(fs.openSync('/volume/note', 'w+'), 'ha'); response.destroy(); await new Promise(() => {})`
+  expect((await callOnce(tear)).error.code).toBe('outcome-unknown')
+  await succeeds('server', 'restart', name)
+  expect(await run(read)).toBe('saved')
+})

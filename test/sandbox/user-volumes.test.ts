@@ -29,9 +29,10 @@ it("starts each volume with its user's home and the files beside the code", asyn
 })
 
 it("hides a volume from another user's process on the same node", async () => {
-  const directory = await run('ada', 'return dir')
-  expect(await run('bob', `return [dir === '${directory}', fs.existsSync('${directory}')]`)).toEqual([false, false])
-  expect(await run('bob', `return fs.readdirSync(dir + '/..').length`)).toBe(1)
+  const { node, owner } = await volumeOf('ada')
+  const volumes = `${cluster.node(node).dataDir}/user-volumes`
+  expect(await run('bob', `return fs.readdirSync('${volumes}')`)).toEqual([`notes@${(await volumeOf('bob')).owner}`])
+  expect(await run('ada', `return fs.readdirSync('${volumes}')`)).toEqual([`notes@${owner}`])
 })
 
 it('warns of a file in an earlier home that the volume lacks', async () => {

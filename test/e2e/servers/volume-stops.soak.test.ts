@@ -36,7 +36,7 @@ it('stores nothing of a call that timed out while it counts as running', async (
   await call('notes__write', `fs.writeFileSync('a', 'old')`)
   const slow = `fs.writeFileSync('a', 'ha'); await new Promise((resolve) => (globalThis.go = resolve)); fs.writeFileSync('a', 'whole')`
   await expect(call('notes__write', slow, { timeoutMs: 1000 })).rejects.toThrow('outcome-unknown')
-  expect(await call('notes__write', `return fs.readFileSync('a', 'utf8')`)).toEqual({ value: 'ha' })
+  expect(await call('notes__read', `return fs.readFileSync('a', 'utf8')`)).toEqual({ value: 'ha' })
   const next = call('notes__write', `fs.writeFileSync('b', 'next')`)
   await waitFor('the next write', () => read('notes', `return fs.existsSync('b')`))
   expect(await stored('notes', 'a')).toBe('old')

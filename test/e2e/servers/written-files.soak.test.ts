@@ -55,7 +55,7 @@ it('finds its data after an update, or says beforehand that it will not', async 
 })
 
 it.runIf(hasSandbox)("reports a file in a sandbox's working directory below /tmp", async ({ skip }) => {
-  const flags = ['--volume', '--sandbox', ...quick]
+  const flags = ['--volume', '--set', 'volume.tmp=false', '--sandbox', ...quick]
   expect(await quorate('server', 'add', 'script', ...flags, '--', 'node', fixture)).toMatchObject({ code: 0 })
   const cwd = await run('script', 'return process.cwd()')
   skip(!cwd.startsWith('/tmp/'), 'the nodes do not run below /tmp')

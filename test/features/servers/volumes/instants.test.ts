@@ -57,7 +57,7 @@ describe('a call whose client has given up', () => {
         open: (events) => (opened.resolve(events), inner),
       }),
     )
-    const link = source.open({ message() {} })
+    const link = source.open({ message() {}, failed() {} })
     const events = await opened.promise
     for (const [id, name] of ['write', 'read'].entries()) {
       link.request(id + 1, JSON.stringify({ id: id + 1, method: 'tools/call', params: { name } }))
@@ -71,6 +71,12 @@ describe('a call whose client has given up', () => {
     expect([sent.abandoned.mock.calls.length, sent.answered.mock.calls.length]).toEqual([1, 0])
     events.message('{"jsonrpc":"2.0","id":1,"result":{}}', null)
     expect(sent.answered).toHaveBeenCalledOnce()
+    // The response of a command with `listen` breaks off, or has an error status.
+    for (const [at, failure] of [{ isBroken: true }, {}].entries()) {
+      link.request(at + 3, JSON.stringify({ id: at + 3, method: 'tools/call', params: { name: 'write' } }))
+      events.failed(at + 3, { kind: 'unknown', ...failure })
+      expect([sent.abandoned.mock.calls.length, sent.answered.mock.calls.length]).toEqual([2, 1 + at])
+    }
   })
 })
 
