@@ -9,7 +9,7 @@ export function reportFailure(terminal: Terminal, error: unknown, advice = ''): 
   const paint = painterFor(terminal, terminal.stderr)
   const cause = error instanceof OperatingError ? error.details?.['error'] : undefined
   const theirs = isObject(cause) ? cause['message'] : undefined
-  const detail = typeof theirs === 'string' ? `: ${theirs}` : ''
+  const detail = typeof theirs === 'string' && !describeError(error).endsWith(theirs) ? `: ${theirs}` : ''
   const retry = error instanceof OperatingError && error.retryAfterMs !== undefined ? waitText(error.retryAfterMs) : ''
   const message = harmless(terminal.stderr, `${describeError(error)}${detail}${retry}${advice}`)
   writeStyled(terminal.stderr, `${paint('red', 'error')}: ${message}\n`)
