@@ -1,3 +1,4 @@
+/** Handles the operations that inspect and change servers. */
 import { commandOf } from '../../../config/server-entry.ts'
 import {
   leavesStateOpen,
