@@ -84,7 +84,8 @@ export class Child {
   #denial: string | null = null
   #drainTimer: Timer | null = null
   #hasEnded = false
-  #wasSignalled = false
+  /** How many signals its stop has needed. The second is SIGKILL. */
+  #signals = 0
   #flushStderr: (() => void) | undefined
 
   constructor(options: ChildOptions, events: ChildEvents, confinement?: Confinement) {
@@ -146,9 +147,10 @@ export class Child {
     const { clock, log, records } = this.#options
     const limits = { ...this.#options.limits, termGraceMs }
     const step: StepTaker = (next) => {
-      if (this.#process.exitCode !== null || this.#process.signalCode !== null) return takeAtOnce(next)
-      this.#wasSignalled ||= next.isSignal
-      return takeStep(next)
+      const hasExited = this.#process.exitCode !== null || this.#process.signalCode !== null
+      // A process that it has left behind may be the server, whose launcher the first signal has ended.
+      if (next.isSignal && (!hasExited || this.#signals > 0)) this.#signals += 1
+      return hasExited ? takeAtOnce(next) : takeStep(next)
     }
     await step({ isSignal: false, take: () => void this.#process.stdin?.end() })
     const group = this.#process.pid
@@ -167,7 +169,8 @@ export class Child {
   get hasCrashed(): boolean {
     const { exitCode, signalCode } = this.#process
     // Launchers and bubblewrap report a child's SIGTERM as code 143.
-    return exitCode !== 0 && !(this.#wasSignalled && (signalCode === 'SIGTERM' || exitCode === 143))
+    const isTerminated = this.#signals === 1 && (signalCode === 'SIGTERM' || exitCode === 143)
+    return this.#signals === 2 || (exitCode !== 0 && !isTerminated)
   }
 
   /** The masked line of stderr that best explains why the process ended (last-words.ts). */

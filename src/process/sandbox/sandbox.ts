@@ -49,6 +49,7 @@ import { routingStage } from './routing-stage.ts'
 import { releaseOnOutput, withStartGuard } from './start-guard.ts'
 import { findOnPath, type Bubblewrap } from './support.ts'
 import { systemFiles } from './system-files.ts'
+import { terminateTree } from './terminate.ts'
 import { versionManagerNeeds, type ManagerNeeds } from './version-managers.ts'
 import { VolumeView } from './volume-view.ts'
 
@@ -145,12 +146,7 @@ export class Sandbox implements Confinement {
 
   /** Spares bubblewrap, whose end would kill the server before it could clean up. */
   terminate(): void {
-    for (const pid of this.#pid === undefined ? [] : processTree(this.#pid).slice(this.#monitors))
-      try {
-        process.kill(pid, 'SIGTERM')
-      } catch {
-        // The process has already ended.
-      }
+    if (this.#pid !== undefined) this.#resources.push(terminateTree(this.#pid, this.#monitors, this.#options.clock))
   }
 
   close(): void {

@@ -1,5 +1,5 @@
 /** Reads processes from Linux's /proc. */
-import { readdirSync, readFileSync } from 'node:fs'
+import { readdirSync, readFileSync, readlinkSync } from 'node:fs'
 import { readKernelFile } from './kernel-files.ts'
 
 const treeSizeMax = 1024
@@ -21,6 +21,15 @@ export function readProc(file: string): string {
     return readFileSync(`/proc/${file}`, 'utf8')
   } catch {
     return ''
+  }
+}
+
+/** What a descriptor refers to. Null if it is closed, or if the process has ended or hides its descriptors. */
+export function descriptorTarget(pid: number, descriptor: number): string | null {
+  try {
+    return readlinkSync(`/proc/${pid}/fd/${descriptor}`)
+  } catch {
+    return null
   }
 }
 
