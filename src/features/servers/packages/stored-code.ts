@@ -16,7 +16,7 @@ import fs from 'node:fs'
 import path from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { noFollowReadFlags, removeNoFollow } from '../../../std/os/no-follow.ts'
-import { databaseOf, journalsOf } from '../volumes/core/databases.ts'
+import { databaseOf, headerBytes, isDatabaseHeader, journalsOf } from '../volumes/core/databases.ts'
 import { isPlaceholder, stampBytesMax, stampName } from '../volumes/core/placeholders.ts'
 import { copyFile, filesBelow, isReal, kindOf, makeDirectory, makeParents } from './safe-paths.ts'
 
@@ -114,11 +114,21 @@ async function writtenDatabases(main: string, shipped: Stamp['shipped'], next: S
     const journals = journalsOf(database)
     // Of thousands of files, hardly any has a journal.
     const hasJournal = journals.some((each) => isListed(each) || fs.existsSync(path.join(main, each)))
-    if (!hasJournal || sizeOf(database) === 0) continue
+    if (!hasJournal || sizeOf(database) === 0 || !isDatabase(path.join(main, database))) continue
     for (const file of [database, ...journals].filter((each) => sizeOf(each) > 0))
       if (isWritten(await fingerprintOf(path.join(main, file)), shipped.get(file) ?? [])) written.add(database)
   }
   return written
+}
+
+function isDatabase(place: string): boolean {
+  const [descriptor, header] = [fs.openSync(place, noFollowReadFlags), Buffer.alloc(headerBytes)]
+  try {
+    fs.readSync(descriptor, header)
+    return isDatabaseHeader(header)
+  } finally {
+    fs.closeSync(descriptor)
+  }
 }
 
 const asideNameOf = (file: string): string => `${file}.replaced-${randomBytes(4).toString('hex')}`

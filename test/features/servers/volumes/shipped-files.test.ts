@@ -58,26 +58,47 @@ it('gives a restored volume the code of another version', async () => {
   expect(next.texts()).toEqual({ 'main.js': 'code 2', 'notes.json': 'mine', created: 'mine' })
 })
 
+const sqlite = (content) => `SQLite format 3\0${content}`
+
 it.each([
   ['drops it', {}],
-  ['ships another', { 'notes.db': 'test data' }],
-  ['ships another with its journal', { 'notes.db': 'test data', 'notes.db-wal': 'test rows', 'notes.db-shm': 'index' }],
+  ['ships another', { 'notes.db': sqlite('test data') }],
+  [
+    'ships another with its journal',
+    { 'notes.db': sqlite('test data'), 'notes.db-wal': 'test rows', 'notes.db-shm': 'index' },
+  ],
 ])('keeps a shipped database whose journal the server has written, if the next version %s', async (_, files) => {
   const { start } = setUpWithCode()
-  const server = await start(0, { 'main.js': 'code 1', 'notes.db': 'seed', 'other.db': 'seed' })
+  const server = await start(0, { 'main.js': 'code 1', 'notes.db': sqlite('seed'), 'other.db': sqlite('seed') })
   await server.call(() => fs.writeFileSync(server.at('other.db-wal'), ''))
   await server.call(() => fs.writeFileSync(server.at('notes.db-wal'), 'row'))
   const next = await start(1, { 'main.js': 'code 2', 'other.db': 'new seed', ...files })
   const others = { 'main.js': 'code 2', 'other.db': 'new seed', 'other.db-wal': '' }
-  expect(next.texts()).toEqual({ ...others, 'notes.db': 'seed', 'notes.db-wal': 'row' })
+  expect(next.texts()).toEqual({ ...others, 'notes.db': sqlite('seed'), 'notes.db-wal': 'row' })
 })
 
 it("replaces a shipped database with its shipped journal, and puts no journal beside the server's own", async () => {
   const { start } = setUpWithCode()
-  const version = (text) => ({ 'main.js': text, 'a.db': text, 'a.db-wal': text, 'b.db': text, 'b.db-wal': text })
+  const version = (text) => ({
+    'main.js': text,
+    'a.db': sqlite(text),
+    'a.db-wal': text,
+    'b.db': sqlite(text),
+    'b.db-wal': text,
+  })
   const server = await start(0, version('1'))
-  await server.call(() => (fs.writeFileSync(server.at('b.db'), 'mine'), fs.writeFileSync(server.at('b.db-wal'), '')))
-  expect((await start(1, version('2'))).texts()).toEqual({ ...version('2'), 'b.db': 'mine', 'b.db-wal': '' })
+  await server.call(
+    () => (fs.writeFileSync(server.at('b.db'), sqlite('mine')), fs.writeFileSync(server.at('b.db-wal'), '')),
+  )
+  expect((await start(1, version('2'))).texts()).toEqual({ ...version('2'), 'b.db': sqlite('mine'), 'b.db-wal': '' })
+})
+
+it('replaces a program, although the server has written a file with the name of its journal', async () => {
+  const { start } = setUpWithCode()
+  const server = await start(0, { 'main.js': '1', kv: 'program 1' })
+  await server.call(() => fs.writeFileSync(server.at('kv.wal'), 'mine'))
+  const next = { 'main.js': '2', kv: 'program 2' }
+  expect((await start(1, next)).texts()).toEqual({ ...next, 'kv.wal': 'mine' })
 })
 
 it('counts a shipped file toward the limit once the server has changed it', async () => {

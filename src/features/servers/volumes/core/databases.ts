@@ -4,6 +4,12 @@
  */
 const journalEndings = ['-wal', '-journal', '.wal']
 
+export const headerBytes = 16
+
+/** Takes the first `headerBytes` of a file. */
+export const isDatabaseHeader = (header: Buffer): boolean =>
+  header.toString('latin1') === 'SQLite format 3\0' || header.toString('latin1', 8, 12) === 'DUCK'
+
 export const journalsOf = (database: string): string[] => journalEndings.map((ending) => database + ending)
 
 /** Null if the name is not that of a journal. */
