@@ -172,6 +172,8 @@ export class ChangeTracker implements InotifyListener {
   }
 
   onEvent(event: InotifyEvent): void {
+    // Another listener has asked for these.
+    if (event.mask === masks.closedReader) return
     const idle = ChangeTracker.#idle.get(this)
     const isLost = (event.mask & (masks.overflow | masks.unmounted)) !== 0 || this.#events?.length === eventsMax
     if (isLost) this.#events = null

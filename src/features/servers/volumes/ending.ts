@@ -23,6 +23,8 @@ export class Ending {
   /** Null until a look has shown whether a cancelled call has changed files. */
   #hasCallWritten: boolean | null = null
   #isAsLastSeen: (() => Promise<boolean>) | null = null
+  /** The stamps that the open files had before the stop began to wait for them. */
+  #stampsBefore: ReadonlySet<string> = new Set()
 
   constructor(options: EndingOptions) {
     this.#options = options
@@ -49,17 +51,21 @@ export class Ending {
     if (calls === 'running' || (calls === 'cancelled' && this.#hasCallWritten !== false)) return duringCallReason
     if (hasCrashed && (await this.#isAsLastSeen?.()) !== true) return 'its process crashed before a checkpoint'
     if (this.unfinished.size === 0 && calls === 'none') return null
-    const { stored, hasShrunk, hasEmptied } = await this.#options.copy.describeChanges(this.unfinished)
+    const { stored, stamps, hasShrunk, hasEmptied } = await this.#options.copy.describeChanges(this.unfinished)
     this.unfinished = stored
     // The exit may have cut off a rewrite that the call began after the last look.
     if (calls === 'cancelled' && hasEmptied) return duringCallReason
     // The server may have finished a rewrite, and then dropped another copy of that data, such as a journal.
-    return stored.size > 0 && hasShrunk ? unfinishedReason : null
+    return stored.size > 0 && hasShrunk && !stamps.isSubsetOf(this.#stampsBefore) ? unfinishedReason : null
   }
 
   async #look(isSignal: boolean, files: OpenFiles): Promise<void> {
     const { copy, clock, openCalls } = this.#options
-    if (!isSignal) await awaitClosing((await copy.describeChanges(await files.rewritten())).stored, { files, clock })
+    if (!isSignal) {
+      const { stored, stamps } = await copy.describeChanges(await files.rewritten())
+      this.#stampsBefore = stamps
+      await awaitClosing(stored, { files, clock })
+    }
     const isUnchanged = await copy.mark()
     if (openCalls() === 'cancelled') {
       // After the first step, changes are expected from the save at exit. But a call may delete what it will write again.

@@ -21,7 +21,8 @@ export type InotifyListener = {
 }
 
 export const masks = {
-  closed: 0x8,
+  closedWriter: 0x8,
+  closedReader: 0x10,
   opened: 0x20,
   entries: 0x3c0,
   unmounted: 0x2000,
@@ -29,13 +30,14 @@ export const masks = {
   removed: 0x8000,
 } as const
 const isDirectory = 0x40000000
+/** Adds to the events of a watch that the file already has. */
+const added = 0x20000000
 /**
  * Modified, attributes changed, closed after writing, opened, and the changes of a directory's entries. Links are not
  * followed.
  */
-const watchMask = 0x2 | 0x4 | masks.closed | masks.opened | masks.entries | 0x2000000
-/** Follows links, and adds to the events of a watch that the file already has. */
-const closingMask = masks.closed | 0x20000000
+const watchMask = 0x2 | 0x4 | masks.closedWriter | masks.opened | masks.entries | 0x2000000 | added
+const openingsMask = masks.opened | masks.closedWriter | masks.closedReader | added
 const nonBlocking = 0o4000
 const replyWaitMs = 10_000
 
@@ -109,9 +111,9 @@ export class Inotify {
     return this.#add(listener, watchMask, paths)
   }
 
-  /** Like `watch`, for the files that these links in /proc lead to. It asks only for their closing. */
-  watchClosing(listener: InotifyListener, links: readonly string[]): Promise<number[] | null> {
-    return this.#add(listener, closingMask, links)
+  /** Like `watch`, for the files that these links in /proc lead to. It asks only for openings and closings. */
+  watchOpenings(listener: InotifyListener, links: readonly string[]): Promise<number[] | null> {
+    return this.#add(listener, openingsMask, links)
   }
 
   #add(listener: InotifyListener, mask: number, paths: readonly string[]): Promise<number[] | null> {

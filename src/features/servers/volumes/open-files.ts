@@ -3,10 +3,10 @@
  * Databases open their files for reading too, and recover from any instant by themselves.
  *
  * A log can be open in the same way for the life of a process. So a file may be counted as a log, which lasts until it
- * is closed. A file that is opened again looks the same in /proc, so inotify reports the closing.
+ * is closed. A file that is opened again looks the same in /proc, so inotify reports each opening and closing.
  */
 import fs from 'node:fs'
-import { namesIn, processTree, readProc } from '../../../std/os/process-tree.ts'
+import { descriptorTarget, namesIn, processTree, readProc } from '../../../std/os/process-tree.ts'
 import { Inotify, masks, type InotifyEvent, type InotifyListener } from './inotify.ts'
 
 export type OpenFiles = Omit<ServerFiles, keyof InotifyListener>
@@ -18,8 +18,8 @@ export class ServerFiles implements InotifyListener {
   readonly #root: number
   /** The link in /proc of each file that was open at the last look. */
   #open = new Map<bigint, string>()
-  /** The inotify watch of each log, if it has one. */
-  readonly #logs = new Map<bigint, number | undefined>()
+  /** For each log, its inotify watch if it has one, and how many others have opened it since and not closed it. */
+  readonly #logs = new Map<bigint, { readonly watch?: number | undefined; others: number }>()
   /** The server itself, and the launchers around it. */
   #ownProcesses: number[] = []
   #inotify: Inotify | null = null
@@ -46,11 +46,11 @@ export class ServerFiles implements InotifyListener {
   async countAsLogs(inodes: Inodes): Promise<void> {
     const added = [...this.#open].filter(([inode]) => inodes.has(inode) && !this.#logs.has(inode))
     if (added.length === 0 || this.#isReleased) return
-    for (const [inode] of added) this.#logs.set(inode, undefined)
+    for (const [inode] of added) this.#logs.set(inode, { others: 0 })
     this.#inotify ??= Inotify.join(this)
     const links = added.map(([, link]) => link)
-    const watches = await this.#inotify?.watchClosing(this, links)
-    for (const [at, [inode]] of added.entries()) this.#logs.set(inode, watches?.[at])
+    const watches = await this.#inotify?.watchOpenings(this, links)
+    for (const [at, [inode]] of added.entries()) this.#logs.set(inode, { watch: watches?.[at], others: 0 })
     // A file that was closed before it had a watch has raised no event.
     for (const inode of this.closedAmong(new Set(added.map(([each]) => each)))) this.#forget(inode)
   }
@@ -60,8 +60,10 @@ export class ServerFiles implements InotifyListener {
    * process, or its error output, as behind the adapter of `listen`.
    */
   noteOwnProcesses(): void {
-    const pipes = new Set([targetOf(this.#root, 1), targetOf(this.#root, 2)]).difference(new Set([null]))
-    this.#ownProcesses = processTree(this.#root).filter((pid) => pipes.has(targetOf(pid, 1)))
+    const pipes = new Set([descriptorTarget(this.#root, 1), descriptorTarget(this.#root, 2)]).difference(
+      new Set([null]),
+    )
+    this.#ownProcesses = processTree(this.#root).filter((pid) => pipes.has(descriptorTarget(pid, 1)))
   }
 
   /**
@@ -69,7 +71,7 @@ export class ServerFiles implements InotifyListener {
    * this is false afterwards.
    */
   hasLostProcess(): boolean {
-    return this.#ownProcesses.some((pid) => targetOf(pid, 1) === null)
+    return this.#ownProcesses.some((pid) => descriptorTarget(pid, 1) === null)
   }
 
   release(): void {
@@ -80,18 +82,21 @@ export class ServerFiles implements InotifyListener {
   }
 
   onEvent({ watch, mask }: InotifyEvent): void {
-    for (const [inode, own] of this.#logs)
-      if (mask & masks.overflow || (own === watch && mask & masks.closed)) this.#forget(inode)
+    for (const [inode, log] of this.#logs) {
+      if (log.watch === watch && mask & masks.opened) log.others += 1
+      if (log.watch === watch && mask & (masks.closedWriter | masks.closedReader)) log.others -= 1
+      if (mask & masks.overflow || log.others < 0) this.#forget(inode)
+    }
   }
 
   /** Without inotify, a log ends when a look finds it closed. */
   onClosed(): void {
     this.#inotify = null
-    for (const inode of this.#logs.keys()) this.#logs.set(inode, undefined)
+    for (const inode of this.#logs.keys()) this.#logs.set(inode, { others: 0 })
   }
 
   #forget(inode: bigint): void {
-    const watch = this.#logs.get(inode)
+    const watch = this.#logs.get(inode)?.watch
     this.#logs.delete(inode)
     if (watch !== undefined) this.#inotify?.unwatch(this, [watch])
   }
@@ -115,9 +120,6 @@ function inodeAt(link: string | undefined): bigint | null {
   const stats = link === undefined ? null : whileOpen(() => fs.statSync(link, { bigint: true }))
   return stats?.isFile() ? stats.ino : null
 }
-
-const targetOf = (pid: number, descriptor: number): string | null =>
-  whileOpen(() => fs.readlinkSync(`/proc/${pid}/fd/${descriptor}`))
 
 /** Null if the descriptor has been closed, or its process has ended or hides its descriptors. */
 function whileOpen<Result>(read: () => Result): Result | null {

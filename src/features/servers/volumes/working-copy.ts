@@ -62,6 +62,8 @@ export type ByOrigin = Readonly<Record<'stored' | 'created', Inodes>>
 
 type Changes = ByOrigin & {
   readonly isClean: boolean
+  /** The stamps of the changed files that are open. */
+  readonly stamps: ReadonlySet<string>
   /** A stored file that is not open was deleted, or is shorter now. */
   readonly hasShrunk: boolean
   /** Such a file is still there, and is empty now. */
@@ -228,8 +230,14 @@ export class WorkingCopy {
       if (stored?.kind !== 'file') return []
       return !isFile(found) ? ['deleted'] : found.bytes < stored.bytes && !open.has(found.inode) ? [found.bytes] : []
     })
-    const files = this.byOrigin([...differences.values()].filter(isFile), open)
-    return { ...files, isClean: differences.size === 0, hasShrunk: shrunk.length > 0, hasEmptied: shrunk.includes(0) }
+    const files = [...differences.values()].filter(isFile).filter(({ inode }) => open.has(inode))
+    return {
+      ...this.byOrigin(files, open),
+      stamps: new Set(files.map(({ stamp }) => stamp)),
+      isClean: differences.size === 0,
+      hasShrunk: shrunk.length > 0,
+      hasEmptied: shrunk.includes(0),
+    }
   }
 
   /** Makes the next checkpoint read every file. On some file systems, a write through a memory map changes no stamp. */

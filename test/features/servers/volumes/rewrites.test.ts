@@ -92,6 +92,14 @@ describe.runIf(process.platform === 'linux')('a file that is being rewritten', (
     expect(await stored()).toMatchObject({ a: '12' })
   })
 
+  it('stays a log while others read it and append to it', async () => {
+    const { server, act, stored } = await withServer(`begin('a', '1')`)
+    await server.call(() => undefined)
+    const calls = [`fs.readFileSync('a'); more('a', '2')`, `fs.appendFileSync('a', '3')`, `fs.appendFileSync('a', '4')`]
+    for (const code of calls) expect(await server.call(() => act(code))).toBe(result)
+    expect(await stored()).toMatchObject({ a: '1234' })
+  })
+
   it('is no log any more once it is closed, although every look finds it open', async () => {
     const { server, act, checkpoint, stored } = await withServer(`begin('a', '1')`)
     await server.call(() => undefined)
@@ -126,6 +134,13 @@ describe.runIf(process.platform === 'linux')('a file that is being rewritten', (
     await act(`begin('a', 'old + ')`)
     await stop(`finish('a', fs.readFileSync('b')); fs.rmSync('b')`)
     expect(await stored()).toEqual({ a: 'old', b: 'old' })
+  })
+
+  it('does not cost the save at exit if the server deletes another file, and has written no more to this one', async () => {
+    const { act, stop, stored } = await withServer()
+    await act(`begin('a', 'log')`)
+    await stop(`fs.writeFileSync('saved', 'new'); fs.rmSync('b')`)
+    expect(await stored()).toEqual({ a: 'old', saved: 'new' })
   })
 
   it('is stored in a stop if it is new, and then renamed over a stored one', async () => {
