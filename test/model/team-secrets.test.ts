@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { parseServerEntry } from '../../src/config/server-entry.ts'
+import { makeMask } from '../../src/mcp/upstream/mask.ts'
 import { secretFinders } from '../../src/mcp/upstream/secret-finder.ts'
 import { withCredentialValues } from '../../src/model/server/credential-references.ts'
 import { toJsonText } from '../../src/std/json/json-text.ts'
@@ -12,7 +13,7 @@ function finderOf(entry, { secrets = {}, env = {}, tokens } = {}) {
   const given = 'url' in entry ? entry : { command: 'server', ...entry }
   const { server } = parseServerEntry('s', given, { env, allowEnv: Object.keys(env) })
   const filled = withCredentialValues({ ...server, secrets })
-  return secretFinders(filled, env, () => 14)(tokens && { secrets: () => tokens })
+  return secretFinders(filled, env, () => true)(tokens && { secrets: () => tokens })
 }
 const resultWith = (text) => toJsonText({ content: [{ type: 'text', text }] })
 const nameIn = (entry, text, more?) => finderOf(entry, more)?.(resultWith(`it is ${text}.`))?.name ?? null
@@ -40,6 +41,22 @@ describe('what counts as a secret', () => {
   ])('finds one under %s, unless publicValues names that', (name, entry) => {
     expect(nameIn(entry, secret)).toBe(name)
     expect(nameIn({ ...entry, publicValues: [name] }, secret)).toBeNull()
+  })
+
+  it.each([
+    ['Server=db; Password = VALUE; Encrypt=true', 'open sesame#please'],
+    ['Server=db;Password="VALUE";Encrypt=true', 'open;sesame;please'],
+    ['DRIVER={SQL Server};PWD={VALUE};UID=app', 'open;sesame;please'],
+    ["host=db password='VALUE' user=app", 'open sesame please'],
+    ['AccountName=shop;AccountKey=VALUE;EndpointSuffix=core.windows.net', 'b3Blbi1zZXNhbWU+cGxlYXNl=='],
+    ['Authorization: Bearer VALUE', secret],
+    ['X-Org:acme,Authorization:Bearer VALUE,Accept:text/plain', secret],
+    ['X-Org: acme\nX-Api-Key: VALUE', secret],
+  ])('finds the one in %j, and masks it in an error', (form, value) => {
+    const entry = { command: 'server', env: { SETTING: form.replace('VALUE', value) } }
+    expect(nameIn(entry, value)).toBe('SETTING')
+    const { link } = parseServerEntry('s', entry, { env: {}, allowEnv: [] }).server
+    expect(makeMask(link, {}).inMessages().mask(`refused ${value}.`)).toBe('refused [redacted].')
   })
 
   it("finds the value of a node's secret variable wherever the entry puts it", () => {
@@ -112,6 +129,13 @@ describe('plain uses of published servers', () => {
     ['AWS', { AWS_ACCESS_KEY_ID: 'AKIAIOSFODNN7EXAMPLE', AWS_REGION: 'ap-southeast-2' }, ['AWS_SECRET_ACCESS_KEY']],
     ['Snowflake', { SNOWFLAKE_ACCOUNT: 'acme-analytics1', SNOWFLAKE_PRIVATE_KEY: '/home/ada/.ssh/rsa_key.p8' }, []],
     ['Grafana', { GRAFANA_URL: 'https://grafana.example.org' }, ['GRAFANA_SERVICE_ACCOUNT_TOKEN']],
+    [
+      'a secret store',
+      { SECRET_NAME: 'production-database', SECRET_MANAGER_PROJECT: 'acme-production' },
+      ['SECRET_ID'],
+    ],
+    ['Aurora', { SECRET_ARN: 'arn:aws:secretsmanager:eu-west-1:123456789012:secret:shop/database-AbCdEf' }, []],
+    ['files of keys', { GMAIL_TOKEN: 'credentials/token.json', APP_PRIVATE_KEY: 'keys/production.pem' }, []],
     ['memory', { MEMORY_FILE_PATH: '/srv/memory/knowledge-graph.jsonl' }, []],
     ['mail', { MAIL_TOKEN: 'ada.lovelace@example.org', MAIL_QUERY: 'from:charles.babbage@example.org' }, []],
   ])('%s', (_, settings, secretNames) => {

@@ -4,6 +4,7 @@ import {
   maskedSettings,
   redactText,
   secretsIn,
+  teamSecretsOf,
   type ServerSettings,
   type TextKind,
 } from '../../model/secrets.ts'
@@ -43,7 +44,10 @@ export function makeMask(
   }
   const searchFor = (valuesOf: (settings: ServerSettings) => string[]): (() => KnownSecrets) =>
     derived((settings) => new KnownSecrets(valuesOf(settings)))
-  const searchIn = (kind: TextKind): (() => KnownSecrets) => searchFor((settings) => secretsIn(kind, settings))
+  // An error is masked instead of blocked, so it must lose whatever would block a result.
+  const blocking = (): string[] => (api ? [] : teamSecretsOf({ link, endpoints }, nodeEnv).map(({ value }) => value))
+  const searchIn = (kind: TextKind): (() => KnownSecrets) =>
+    searchFor((settings) => [...secretsIn(kind, settings), ...blocking()])
   const inLogs = searchIn('inLogs')
   return Object.assign((text: string) => redactText(inLogs().mask(text)), {
     inLogs,

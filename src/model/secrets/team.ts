@@ -73,12 +73,29 @@ function secretsIn({ value, source: { name } }: TeamSecret): string[] {
   const whole = isHeader ? authorizationSecrets(value) : namesSecret(name) ? [value] : []
   return [
     ...whole,
-    ...assignedSecrets(value, (inner) => namesSecret(inner) || /^pwd$/i.test(inner)),
-    ...assignedSecrets(value, isAuthorization).flatMap(authorizationSecrets),
+    ...pairedValues(value, (inner) => namesSecret(inner) || /^(?:pwd|AccountKey)$/i.test(inner)),
+    ...pairedValues(value, isAuthorization).flatMap(authorizationSecrets),
     ...urlPasswords(value),
     // `from:ada@example.org` has the form of a login too, and `redactText` can tell them apart.
     ...connectionPasswords(value).filter((password) => !redactText(value).includes(password)),
   ]
+}
+
+/** Further ways to write a name with its value. Each pattern captures the name, and then the value. */
+const pairForms = [
+  // A connection string of .NET, ODBC or libpq quotes a value that has a space or a separator.
+  /(?<![\w.-])([\w.-]{1,64}) *= *(?:"([^"]*)"|'([^']*)'|\{([^}]*)\})/g,
+  // Between semicolons, a value needs no quotes.
+  /(?:^|;) *([\w.-]{1,64}) *= *([^;"'{ ][^;]*)/g,
+  // A list of headers, as in `Authorization: Bearer TOKEN, X-Api-Key: KEY`.
+  /(?:^|[,;\n]) *([\w-]{1,64}): *((?:\w+ )?[^\s,;]+)(?= *(?:$|[,;\r\n]))/g,
+]
+
+/** The values that stand under a secret's name within one setting. */
+function pairedValues(text: string, isSecret: (name: string) => boolean): string[] {
+  const pairs = pairForms.flatMap((form) => [...text.matchAll(form)])
+  const values = pairs.flatMap(([, name = '', ...value]) => (isSecret(name) ? [value.join('')] : []))
+  return [...assignedSecrets(text, isSecret), ...values]
 }
 
 function authorizationSecrets(header: string): string[] {
@@ -87,8 +104,12 @@ function authorizationSecrets(header: string): string[] {
 
 /** Headers and options have hyphens where variables have underscores. An editor's inputs also hold plain settings. */
 function namesSecret(name: string): boolean {
-  return isSecretVariable(name.replace(inputPrefix, '').replaceAll('-', '_'))
+  const variable = name.replace(inputPrefix, '').replaceAll('-', '_')
+  return isSecretVariable(variable) && !placeOfSecret.test(variable)
 }
+
+/** `SECRET_ARN` and `SECRET_MANAGER_PROJECT` say where a secret is kept, and results quote that. */
+const placeOfSecret = /^secret_(?:\w+_)?(?:name|arn|prefix|path|file|dir|project|project_id|region|provider|backend)$/i
 
 function isAuthorization(name: string): boolean {
   return /(?:^|[-_])authorization$/i.test(name)
@@ -97,6 +118,6 @@ function isAuthorization(name: string): boolean {
 /** Some servers take an account's address or the path of a key under a secret's name. */
 function mayBeSecret(value: string): boolean {
   const isAddress = /^[\w.+-]+@[\w-]+(?:\.[\w-]+)*\.[a-z]{2,}$/i.test(value)
-  const isPath = isLocation(value) && !looksRandom(value)
+  const isPath = (isLocation(value) || /^[\w./-]+\.(?:json|pem|p8|p12|key|txt)$/.test(value)) && !looksRandom(value)
   return value.length >= teamSecretLengthMin && !isAddress && !isPath && !value.includes('${personal:')
 }
