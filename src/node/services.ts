@@ -2,6 +2,7 @@
  * Starts everything above consensus: servers, peers, routing, the gateway, the features and the API. node.ts loads this
  * file once the HTTP port is bound and consensus has started. Read `startServices` for the order.
  */
+import { levelOf } from '../model/cluster/feature-level.ts'
 import type { IncomingMessage } from 'node:http'
 import { pathOf } from '../api/http/http-front.ts'
 import type { OperatingError } from '../model/operating-error.ts'
@@ -212,7 +213,10 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     onApiContact: wireApiOutages(parts),
     rootsOf: options.attach?.(parts, http)?.rootsOf,
     hasAuthentication: () => parts.access.isEnabled,
-    featureLevel: () => parts.cluster.state.featureLevel,
+    // Without authentication, a node's file has no users to keep apart, and its servers run as they are written.
+    blocksSecrets: (server) =>
+      parts.cluster.state.featureLevel >= levelOf.blockedSecrets &&
+      (parts.access.isEnabled || parts.servers.registry.own(server) === undefined),
     ...wireCredentials(parts),
     rights,
     toolPins: wirePinning(parts),

@@ -1,5 +1,4 @@
 /** Builds the search for a team's secrets in what a server sends. */
-import { levelOf } from '../../model/cluster/feature-level.ts'
 import { teamSecretLengthMin, teamSecretsOf } from '../../model/secrets.ts'
 import type { ConfiguredServer } from '../../model/server/configured-server.ts'
 import { isPersonal, withCredentialValues } from '../../model/server/credential-references.ts'
@@ -13,14 +12,14 @@ export type FindSecret = (json: Json) => FoundSecret | null
 
 /**
  * Returns the search for each connection to the server, or undefined if there is nothing to search for. The adapter of
- * an HTTP API masks its results instead. A program without a node has no team, and no `featureLevel`.
+ * an HTTP API masks its results instead. A program without a node has no team, and no `blocksSecrets`.
  */
 export function secretFinders(
   server: ConfiguredServer,
   nodeEnv: Environment,
-  featureLevel: (() => number) | undefined,
+  blocksSecrets: ((server: string) => boolean) | undefined,
 ): (tokens: TokenSource | undefined) => FindSecret | undefined {
-  if (featureLevel === undefined || server.api) return () => undefined
+  if (blocksSecrets === undefined || server.api) return () => undefined
   // A personal server gets its values only when a user connects.
   const filled = isPersonal(server) ? withCredentialValues(server) : server
   const ofEntry = teamSecretsOf(filled, nodeEnv).map(({ value, source }) => ({ search: new JsonSearch(value), source }))
@@ -29,7 +28,7 @@ export function secretFinders(
     const login = hasUsersTokens ? undefined : tokens
     if (ofEntry.length === 0 && login === undefined) return undefined
     return (json) => {
-      if (featureLevel() < levelOf.blockedSecrets) return null
+      if (!blocksSecrets(server.name)) return null
       const found = ofEntry.find(({ search }) => search.isIn(json))
       if (found !== undefined) return found.source
       return login && searchesFor(login.secrets()).some((search) => search.isIn(json)) ? 'login' : null

@@ -60,7 +60,7 @@ export type Launch = ConnectionCredentials &
 
 /** What the connections need from the node's features. */
 export type ConnectionProviders = Pick<ServerOptions, 'toolPins' | 'notifyStream' | 'processes' | 'rights'> &
-  RootsProviders & { readonly accounts?: Accounts; readonly featureLevel?: () => number }
+  RootsProviders & { readonly accounts?: Accounts; readonly blocksSecrets?: (server: string) => boolean }
 
 /** Where the connections get their settings, and report to. */
 export type ConnectionOwner = Pick<
@@ -132,7 +132,7 @@ export class Upstreams {
       confine,
       locate,
     }
-    const finderFor = secretFinders(server, this.programs.env, providers.featureLevel)
+    const finderFor = secretFinders(server, this.programs.env, providers.blocksSecrets)
     const connect = (credentials: ConnectionCredentials): ConnectionOptions => ({
       ...connectionOptions(credentials, { ...host, isOwnAccount: isPersonal(server) }),
       findSecret: finderFor(credentials.tokens),

@@ -181,6 +181,24 @@ it("passes a user's own value, but not the team's beside it", () =>
     { entry: { env: { ...env, OWN_TOKEN: '${personal:own}' } } },
   ))
 
+it.each([
+  ['with', {}, 'was blocked'],
+  ['without', { auth: {} }, token],
+])("blocks the result of a server in a node's file only with authentication: %s", (_, access, ofFile) => {
+  const entry = { command: 'desk', env: { API_TOKEN: token }, sandbox: false, isolation: 'shared' }
+  const desk = ({ link }) => ({ tools: { env: () => link.env.API_TOKEN } })
+  const config = { ...access, mcpServers: { listed: entry } }
+  return simulate({ nodes: 1, scripts: { desk }, config }, async (cluster) => {
+    await cluster.admin('POST /servers', { name: 'added', ...entry })
+    const answerOf = async (server: string) => {
+      await cluster.serverWhen(server, ({ isServing }) => isServing)
+      return cluster.admin(`POST /tools/${server}__env/call`, { arguments: {} }).then(JSON.stringify, String)
+    }
+    expect(await answerOf('listed')).toContain(ofFile)
+    expect(await answerOf('added')).toContain('was blocked')
+  })
+})
+
 it('begins at feature level 14, with its remedy', () =>
   play(
     async ({ cluster, call }) => {

@@ -23,7 +23,7 @@ function connect() {
     log: silentLog,
     limits: defaultLimits,
     mask: makeMask(link, {}),
-    findSecret: secretFinders({ link, endpoints: [] }, {}, () => 14)(undefined),
+    findSecret: secretFinders({ link, endpoints: [] }, {}, () => true)(undefined),
     audience: { notified: (_, { text }) => received.push(JSON.parse(text)) },
     serverRequests: { lost() {} },
     ended() {},
