@@ -287,6 +287,22 @@ describe.each(Object.entries({ ...forms, ...unshared }))('a step at a server wit
 })
 
 describe("a step on its user's own process", () => {
+  it('is not failed by the restart that "questions: false" causes', () =>
+    scenario(unshared['no flag'], async (office) => {
+      const { cluster } = office
+      const { id } = await office.run('bob', 'remove', { file: 'a', isWary: true })
+      await cluster.admin('PATCH /servers/files', { questions: false })
+      await cluster.serverWhen('files', ({ updating, isServing }) => !updating && isServing)
+      const retry = async () => {
+        await cluster.admin(`POST /runs/${id}/resolve`, { outcome: 'retry' })
+        await cluster.time.sleep(5000)
+        return cluster.admin(`GET /runs/${id}`)
+      }
+      const told = await retry()
+      expect([told.status, told.steps.s.error.message]).toEqual(['paused', expect.stringContaining('was not sent')])
+      expect([(await retry()).status, office.deleted]).toEqual(['succeeded', ['a']])
+    }))
+
   it('pauses if the server asks although it was told that nobody can answer', () =>
     scenario({ isolation: 'auto' }, async (office) => {
       const waiting = office.run('bob', 'wait', { ms: 5000 })

@@ -225,6 +225,8 @@ type AttemptEnd =
       readonly retryAfterMs?: number | undefined
       /** The call was not sent, because a URL has lost the session through which the run has written. */
       readonly isSessionLost?: true
+      /** The call was not sent, because the process that the run has used was replaced. */
+      readonly isProcessLost?: true
     }
   /** The call timed out, or its server died. `limit` names a limit that ended it, for the owner's circuit breaker. */
   | { readonly kind: 'unknown'; readonly error: Failure; readonly ms: number; readonly limit?: string }

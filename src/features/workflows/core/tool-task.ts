@@ -286,6 +286,10 @@ function recordError(draft: Draft, ref: ToolRef, outcome: OutcomeOf<'error'>): v
   if (outcome.isSessionLost && !ref.isCompensation)
     return action.onUnknown === 'pause' ? draft.update(ref, { status: 'unknown', error }) : draft.fail(ref, error)
   if (outcome.isSessionLost) return retryOrFail(draft, ref, error, Math.max(2, action.retry.maxAttempts ?? 1))
+  // A person who repeats a paused step has often updated its server first. They decide again, instead of a rollback.
+  const isRepeatedByPerson = draft.get(ref.key).isInDoubt && action.onUnknown === 'pause' && !isIdempotent(draft, ref)
+  if (outcome.isProcessLost && isRepeatedByPerson && !ref.isCompensation)
+    return draft.update(ref, { status: 'unknown', error })
   // The step is undone, and nothing reads the result of a compensation.
   if (ref.isCompensation && effect === 'certain') return draft.finish(ref, 'succeeded')
   if (effect !== 'none' && !mayRepeat(draft, ref)) return draft.fail(ref, error, { isUnrepeatable: true })

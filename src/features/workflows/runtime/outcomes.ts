@@ -149,8 +149,9 @@ export async function toAttemptOutcome(
       const { code, message, details } = outcome.error
       // Nothing ran, but the step must not go on as if its state were there.
       if (isLostStateRefusal(outcome)) {
+        const refusal = { kind: 'error', error: failure('server-error', message), ms } as const
         const isSessionLost = hasReason(outcome.error, 'session-lost')
-        return { kind: 'error', error: failure('server-error', message), ms, ...(isSessionLost && { isSessionLost }) }
+        return isSessionLost ? { ...refusal, isSessionLost } : { ...refusal, isProcessLost: true }
       }
       const limit = details?.['limit']
       return { kind: 'unknown', error: failure(code, message), ms, ...(typeof limit === 'string' && { limit }) }
