@@ -99,9 +99,12 @@ export function routingPolicyOf(server: ServerPolicy | ConfiguredServer): Routin
   }
 }
 
-/** Each replica of a URL has sessions of its own, so a run whose steps are balanced would lose its session at once. */
+/**
+ * Each replica and each endpoint of a URL has sessions of its own, so a run whose steps are balanced would lose its
+ * session at once. Only `affinity: none` says that no call depends on an earlier one.
+ */
 export function mayFollowRun(server: ServerPolicy | ConfiguredServer): boolean {
-  return reportsLostSessions(server) && (leavesRoutingOpen(server) || effectiveAffinity(server) !== 'none')
+  return reportsLostSessions(server) && server.affinity !== 'none'
 }
 
 function leavesRoutingOpen({ affinity, hasOwnBalancing }: ServerPolicy | ConfiguredServer): boolean {

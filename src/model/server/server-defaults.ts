@@ -186,7 +186,7 @@ export const defaultInstallNote =
 
 /** Has the node report a lost session of an MCP server at a URL, unless the entry has made a choice of its own. */
 export function lostSessionDefault(entry: Entry, state: StateAnswer | undefined): { lostState?: 'notify' } {
-  const isUrl = !isCommand(entry) && !entry['api'] && !entry['endpoints']
+  const isUrl = !isCommand(entry) && !entry['api']
   const isOpen = entry['lostState'] === undefined && (entry['isolation'] ?? 'auto') === 'auto'
   return isUrl && isOpen && state !== 'stateless' ? { lostState: 'notify' } : {}
 }

@@ -7,6 +7,7 @@ import type { ScriptedProcess } from '../world/scripted-server.ts'
 const minute = 60_000
 const expiryMs = 5 * minute
 const url = 'http://cart.test/sessions'
+const endpoints = { url: undefined, endpoints: [{ url }, { url: 'http://cart.test/other/sessions' }] }
 const personal = { headers: { 'x-token': '${personal:token}' } }
 
 /** It keeps a cart in each session, and forgets a session that has had no request for five minutes. */
@@ -104,6 +105,9 @@ describe.each([
   ['with no flag', {}, {}],
   ['with a personal credential', personal, {}],
   ['without authentication', {}, { auth: {} }],
+  ['with a balancing strategy', { loadBalancing: { strategy: 'round_robin' } }, {}],
+  ['to a cluster with a balancing strategy', {}, { orchestration: { loadBalancing: { strategy: 'round_robin' } } }],
+  ['with endpoints', endpoints, {}],
 ])('a URL that is added %s', (_form, entry, config) => {
   it.each([{}, { idempotent: true, retry: { maxAttempts: 3 } }])(
     'pauses a run that has written through a lost session, until a person decides: %j',
@@ -163,6 +167,14 @@ it('tells a client and a caller of the HTTP API once, in the result', () =>
     }
   }))
 
+it('reports no loss to a caller of the HTTP API whose calls are balanced over endpoints', () =>
+  scenario(endpoints, async (shop) => {
+    for (let calls = 0; calls < 4; calls += 1) {
+      expect(await shop.post('add')).toBe('added')
+      await shop.cluster.time.sleep(500)
+    }
+  }))
+
 const nothing = (): void => undefined
 const plainUses: Record<string, [play: (shop: Shop) => Promise<{ status: string }>, entry?: object]> = {
   'the session lives': [(shop) => shop.run(add, nothing, list)],
@@ -175,10 +187,7 @@ const plainUses: Record<string, [play: (shop: Shop) => Promise<{ status: string 
   'the tool is marked as read-only': [(s) => s.run(add, s.forget, list), { tools: { add: { readOnly: true } } }],
   'the server is stateless': [(shop) => shop.run(add, shop.forget, list), { state: 'stateless' }],
   'the server has no sessions': [(shop) => shop.run(add, nothing, add), { url: 'http://cart.test/plain' }],
-  'its calls are balanced': [
-    (shop) => shop.run(add, nothing, { ...add, forEach: [1, 2, 3] }),
-    { loadBalancing: { strategy: 'round_robin' } },
-  ],
+  'its calls are balanced': [(shop) => shop.run(add, nothing, { ...add, forEach: [1, 2, 3] }), { affinity: 'none' }],
 }
 
 it.each(Object.entries(plainUses))('lets a run succeed if %s', (_use, [play, entry = {}]) =>

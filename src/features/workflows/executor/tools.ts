@@ -222,7 +222,8 @@ export function makeTools(options: ToolsOptions): Tools {
         return notSent(
           new OperatingError('bad-request', `"${action.tool}" is a workflow; run it with a "workflow" step`),
         )
-      const run = calls.router.of(call.server).affinity === 'auto' ? affinity.of(call.server) : undefined
+      const route = calls.router.of(call.server)
+      const run = route.affinity === 'auto' || route.followsRun ? affinity.of(call.server) : undefined
       const planned = { context: affinity.context, ...call }
       const own = calls.choose(planned, { prefer, run, mayStay, isLoneRun, isOfRun: true })
       const mayFallBack = own instanceof OperatingError && !action.until && !action.files

@@ -1,7 +1,7 @@
 import { endpointTiers, type EndpointTier, type ServerEndpoint } from '../../../model/server/configured-server.ts'
 import type { CallId, NodeId, SessionId } from '../../../model/ids.ts'
 import { callerKeys } from '../../../model/identity/caller.ts'
-import { effectiveAffinity } from '../../../model/server/routing-policy.ts'
+import { effectiveAffinity, mayFollowRun } from '../../../model/server/routing-policy.ts'
 import type { Offer } from '../../../model/server/offer.ts'
 import { isIsolated, isolatesEverySession, sharingOf } from '../../../model/server/sharing.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -120,8 +120,13 @@ export class EndpointSet implements Connections {
     const refused: Endpoint[] = []
     const session = this.#stickySession(call)
     const holder = session === null ? this.#issuerOf(call) : this.#holderOf(session, call)
+    // A run's session is that of its caller, which its child runs use too.
+    const needsSessionOfRun =
+      call.context?.workflow !== undefined && mayFollowRun(server) && isolatesEverySession(this.status.isolation)
     const isOfCaller =
-      effectiveAffinity(server) === 'principal' || (sharingOf(server).keepsSessionState && session === null)
+      needsSessionOfRun ||
+      effectiveAffinity(server) === 'principal' ||
+      (sharingOf(server).keepsSessionState && session === null)
     // An event's cursor may be valid only at the endpoint that issued it.
     const sharedKey = isSubscriptionMethod(call.method) ? call.server : null
     const principal = isOfCaller ? (callerKeys.affinity(call.context) ?? '') : sharedKey

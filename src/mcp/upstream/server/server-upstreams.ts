@@ -403,8 +403,9 @@ export class ServerUpstreams implements Connections {
       return undefined
     const run = context?.workflow?.run
     // Where calls are balanced, every call may find another session. Only a call with an affinity awaits a receipt.
-    const staysOnNode = run === undefined ? call.awaitsReceipt : mayFollowRun(latest())
-    if (!staysOnNode) return undefined
+    const isBalancedHere = server.endpoints.length > 0 && effectiveAffinity(latest()) !== 'principal'
+    const keepsSession = run === undefined ? call.awaitsReceipt && !isBalancedHere : mayFollowRun(latest())
+    if (!keepsSession) return undefined
     const owner = run === undefined ? callerKeyOf(context) : runOwnerKey(context, run)
     const binding = callerBinding(processes, { server: server.name, owner, client: clientKeyOf(call) }, this.keepsState)
     return this.#writingTools.has(toolNameOf(call) ?? '') ? binding : asReader(binding)
