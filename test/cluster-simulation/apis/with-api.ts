@@ -31,7 +31,7 @@ export function withApi({ nodes = 1, entry = {}, config = {}, scripts = {}, docu
       (await cluster.send(adminKey, `POST /tools/s__${tool}/call`, { arguments: given })).body
 
     async function start(definition: object): Promise<string> {
-      await cluster.admin('PUT /workflows/w', definition)
+      await cluster.admin('PUT /workflows/w?confirm=true', definition)
       return (await cluster.admin('POST /workflows/w/runs', {})).id
     }
 
