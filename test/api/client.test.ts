@@ -1,15 +1,10 @@
-import 'reflect-metadata'
-import { KeyObject } from 'node:crypto'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
-import { once } from 'node:events'
-import { createServer } from 'node:https'
-import { createServer as createTcpServer } from 'node:net'
-import { SubjectAlternativeNameExtension, X509CertificateGenerator } from '@peculiar/x509'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { ApiClient } from '../../src/api/client/client.ts'
 import { kvGet, kvPut } from '../../src/features/kv/operations.ts'
 import { serverUpload } from '../../src/features/servers/packages/upload/operations.ts'
 import { FakeNode, refuse, runAgainst } from '../cli/fake-node.ts'
+import { slowTlsServer } from '../slow-tls-server.ts'
 import { waitFor } from '../wait.ts'
 
 const written = { key: 'a', revision: 1 }
@@ -70,24 +65,7 @@ describe('failover', () => {
   })
 })
 
-/** A node with TLS that begins each handshake after `delayMs`. */
-async function tlsNode(delayMs = 0) {
-  const algorithm = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' }
-  const keys = await crypto.subtle.generateKey(algorithm, true, ['sign', 'verify'])
-  const extensions = [new SubjectAlternativeNameExtension([{ type: 'ip', value: '127.0.0.1' }])]
-  const cert = (
-    await X509CertificateGenerator.createSelfSigned({ name: 'CN=test', keys, signingAlgorithm: algorithm, extensions })
-  ).toString('pem')
-  const key = KeyObject.from(keys.privateKey).export({ type: 'pkcs8', format: 'pem' })
-  const server = createServer({ key, cert }, (_, response) => response.end(JSON.stringify(written)))
-  const front = createTcpServer({ pauseOnConnect: true }, (socket) => {
-    const timer = setTimeout(() => server.emit('connection', socket), delayMs)
-    onTestFinished(() => (clearTimeout(timer), void socket.destroy()))
-  })
-  onTestFinished(() => void front.close())
-  await once(front.listen(0, '127.0.0.1'), 'listening')
-  return { url: `https://127.0.0.1:${front.address().port}`, cert }
-}
+const tlsNode = (delayMs = 0) => slowTlsServer(written, delayMs)
 
 async function deadUrl(): Promise<string> {
   const node = await nodeThat({})

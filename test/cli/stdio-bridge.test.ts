@@ -10,6 +10,7 @@ import { JsonBuffer } from '../../src/std/json/json-buffer.ts'
 import { defaultLimits } from '../../src/mcp/gateway/shared/limits.ts'
 import { asJsonText } from '../../src/std/json/json-text.ts'
 import { Random } from '../../src/std/random.ts'
+import { slowTlsServer } from '../slow-tls-server.ts'
 import { waitFor } from '../wait.ts'
 import { rpcCodes } from '../../src/mcp/protocol/json-rpc.ts'
 import { answerJson, sendEvent, startNode, type Asked, type ScriptedNode } from './scripted-node.ts'
@@ -663,6 +664,29 @@ describe('failover', () => {
       { id: 1, error: { code: rpcCodes.unavailable, message: `cannot connect to ${node.url.href}` } },
     ])
   })
+})
+
+it('waits for a slow TLS handshake if no other node can be reached', { timeout: 60_000 }, async () => {
+  const welcome = { jsonrpc: '2.0', id: 0, result: { protocolVersion: '2025-11-25', capabilities: {} } }
+  const [busy, dead] = await Promise.all([slowTlsServer(welcome, 4000), startNode()])
+  await dead.close()
+  const slow = new URL('/mcp', busy.url)
+  const answers = [[slow], [slow, dead.url], [dead.url, slow], [slow, slow]].map(async (urls) => {
+    const answer = Promise.withResolvers<unknown>()
+    const bridge = new StdioBridge({
+      urls,
+      accessTo: () => ({ ca: busy.cert }),
+      random: new Random(1),
+      deliveryTimeoutMs: 10_000,
+      silence: silenceDefaults,
+      write: (line) => answer.resolve(JSON.parse(line as string)),
+      say() {},
+    })
+    onTestFinished(() => bridge.stop())
+    await bridge.take(initialize)
+    return answer.promise
+  })
+  expect(await Promise.all(answers)).toMatchObject(answers.map(() => welcome))
 })
 
 it.each(['http', 'https'])('names the variable of a proxy that refuses a node with %s', async (scheme) => {

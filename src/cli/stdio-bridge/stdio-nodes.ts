@@ -69,7 +69,7 @@ export type NodeExchange = {
 const messageBytesMax = 16 * 1024 * 1024
 const refusalBytesMax = 64 * 1024
 const connectTimeoutMs = 3000
-const onlyNodeHandshakeMs = 30_000
+const lastNodeHandshakeMs = 30_000
 const probeLimitMs = 1500
 const drainCheckMs = 1000
 /** More than between nodes, because a ping costs a node an HTTP request, and it has many bridges. */
@@ -96,6 +96,8 @@ type Node = {
   /** The exchanges that wait for the node to answer, oldest first, each with the function that sends it. */
   readonly delayed: Map<HttpExchange, () => void>
   heardAtMs: number
+  /** Whether a request could not be sent to it, and it has not answered since. */
+  isUnreachable: boolean
   /** Whether its URL selects servers, and the user has not yet been warned that this node ignores that. */
   expectsChoice: boolean
 }
@@ -124,11 +126,12 @@ export class BridgedNodes {
         url,
         ca,
         tokens,
-        pool: poolFor(url, ca, urls.length === 1),
+        pool: poolFor(url, ca, () => this.#handshakeTimeoutMsOf(node)),
         probe: new NodeProbe(() => this.#askIfReady(node)),
         responsiveness: urls.length === 1 ? null : this.#responsivenessOf(node),
         delayed: new Map(),
         heardAtMs: -Infinity,
+        isUnreachable: false,
         expectsChoice: choiceIn(url.search) !== undefined,
       }
     })
@@ -183,6 +186,7 @@ export class BridgedNodes {
     const pool = new SilenceWatch({ dispatch }, this.#options.silence, {
       heard: () => {
         target.heardAtMs = performance.now()
+        target.isUnreachable = false
         responsiveness?.heard()
       },
       answered: (tookMs) => {
@@ -204,6 +208,7 @@ export class BridgedNodes {
     })
     const ended = Promise.withResolvers<NodeAnswer>()
     const settle = (end: ExchangeEnd): void => {
+      if (end.kind === 'not-sent') target.isUnreachable = true
       limit?.cancel()
       void pool.destroy()
       this.#inFlight.delete(exchange)
@@ -251,6 +256,12 @@ export class BridgedNodes {
       abort: () => giveUp('cancelled'),
       ended: ended.promise,
     }
+  }
+
+  /** With no other node to turn to, it is better to wait for one that is slow with its TLS handshake. */
+  #handshakeTimeoutMsOf(node: number): number {
+    const isLast = this.#nodes.every(({ isUnreachable }, other) => other === node || isUnreachable)
+    return isLast ? lastNodeHandshakeMs : connectTimeoutMs
   }
 
   /** Pings would only add to the load of a node that is known to be slow. */
@@ -365,18 +376,10 @@ const readiness: NodeRequest = {
   message: () => undefined,
 }
 
-/** With no other node to turn to, it is better to wait for one that is slow with its TLS handshake. */
-function poolFor({ origin }: URL, ca: string | undefined, isOnly: boolean): Sender {
-  const timeout = isOnly ? onlyNodeHandshakeMs : connectTimeoutMs
+function poolFor({ origin }: URL, ca: string | undefined, handshakeTimeoutMs: () => number): Sender {
   if (proxyFor(origin, process.env) === null)
-    return new DirectPool({
-      origin,
-      host: undefined,
-      ca,
-      lookup: sharedLookup,
-      connectTimeoutMs,
-      handshakeTimeoutMs: () => timeout,
-    })
-  const options = { connect: { timeout, ...trusting(ca) }, headersTimeout: 0, bodyTimeout: 0 }
+    return new DirectPool({ origin, host: undefined, ca, lookup: sharedLookup, connectTimeoutMs, handshakeTimeoutMs })
+  // Behind a proxy the limit cannot change, and a late node is left anyway.
+  const options = { connect: { timeout: lastNodeHandshakeMs, ...trusting(ca) }, headersTimeout: 0, bodyTimeout: 0 }
   return openPool(origin, options, process.env)
 }
