@@ -241,6 +241,7 @@ describe('a local dependency outside the upload', () => {
     ['Python without an install', 'python main.py', { 'app/requirements.txt': '-e ../common' }, false],
     ['a bundle', 'node main.js', { 'app/package-lock.json': lock({ '../common': {} }) }, false],
     ['a tool for development', 'node main.js', { 'app/package-lock.json': lock({ '../common': { dev: true } }) }],
+    ['a removed package', 'node main.js', { 'app/package-lock.json': lock({ '../common': { extraneous: true } }) }],
   ])('is not assumed for %s', async (_, line, files, installs = true) =>
     expect(await refusalOf(path.join(monorepo(files), 'app'), line, { installs })).toBe(''),
   )

@@ -165,6 +165,11 @@ describe('the identity of an install', () => {
     expect(await identity('uv run app', 'https://b.test')).not.toBe(before)
   })
 
+  it('does not need a local package that npm has only left in the lock file', async () => {
+    const files = { ...npm, 'package-lock.json': lock({ '../removed': { extraneous: true } }) }
+    expect(await identityOf('node a.js', files)).toEqual(expect.any(String))
+  })
+
   it.each([
     ['python a.py', { 'a.py': '' }, 'no requirements.txt'],
     ['node a.js', { 'package.json': '{}' }, 'no package-lock.json'],

@@ -26,6 +26,7 @@ export type Locked = {
   readonly resolved?: string
   readonly hasInstallScript?: boolean
   readonly dev?: boolean
+  readonly extraneous?: boolean
   readonly bin?: Readonly<Record<string, string>>
   readonly dependencies?: Readonly<Record<string, string>>
 }

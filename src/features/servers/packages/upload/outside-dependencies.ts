@@ -103,7 +103,8 @@ class Search {
   addNpmLock(file: string): void {
     const folder = path.posix.dirname(file)
     for (const [place, locked] of Object.entries(tableAt(parsed(JSON.parse, this.#read(file)), 'packages'))) {
-      if (!isObject(locked) || locked['dev'] === true) continue
+      // npm 10 keeps a removed local package in the lock file, as `extraneous`.
+      if (!isObject(locked) || locked['dev'] === true || locked['extraneous'] === true) continue
       if (!place.split('/').includes('node_modules')) this.#add(file, folder, place)
       this.#add(file, folder, /^file:(.*)/.exec(String(locked['resolved']))?.[1])
     }

@@ -26,7 +26,8 @@ export function nodeProjectOf(files: UploadFiles, command: ProjectCommand): Node
     if (file !== null) return [file]
     throw failure(`${lockFile} names ${quotedPath(place)}, which is outside the upload; upload a directory with both`)
   }
-  const locked = all.filter(([, each]) => each.dev !== true)
+  // npm 10 keeps a removed local package in the lock file, as `extraneous`.
+  const locked = all.filter(([, each]) => each.dev !== true && each.extraneous !== true)
   const linked = locked.filter(([place]) => !/(?:^|\/)node_modules\//.test(place)).flatMap(([place]) => inUpload(place))
   const copied = locked.flatMap(([, { resolved }]) =>
     resolved?.startsWith('file:') ? inUpload(resolved.slice(5)) : [],
