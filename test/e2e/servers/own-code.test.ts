@@ -82,13 +82,39 @@ it.each([
   expect(stderr).not.toContain('uploaded')
 })
 
-it('reports a wrong key of server add and server update before it uploads', async () => {
+it('refuses a wrong entry of server add and server update before it uploads', async () => {
   const command = ['--upload', directoryWith({ 'main.mjs': code(1) }), '--', 'node', 'main.mjs']
-  const mistyped = (verb: string) => quorate('server', verb, 'typed', '--set', 'timeoutMS=5', ...command)
-  const refused = { code: 2, stderr: expect.stringMatching(/^error: .*timeoutMS: unknown key/) }
-  expect(await mistyped('add')).toMatchObject(refused)
+  const expectRefusal = async (words: string, message: string) => {
+    const { code: exitCode, stderr } = await quorate('server', ...words.split(' '), ...command)
+    expect(exitCode).not.toBe(0)
+    expect(stderr).toContain(message)
+    expect(stderr).not.toContain('uploaded')
+  }
+  await expectRefusal('add typed --set timeoutMS=5', 'timeoutMS: unknown key')
+  await expectRefusal('add typed --volume --replicas 3', 'a server with a volume has one replica')
+  await expectRefusal('add typed --stateless --set isolation=session', 'keep one')
+  await expectRefusal('add ty__ped', 'invalid server name')
   expect(await quorate('server', 'add', 'typed', '--no-wait', ...command)).toMatchObject({ code: 0 })
-  expect(await mistyped('update')).toMatchObject(refused)
+  await expectRefusal('add typed', 'already exists')
+  await expectRefusal('update typed --set timeoutMS=5', 'timeoutMS: unknown key')
+  await expectRefusal('update typed --volume --replicas 3', 'a server with a volume has one replica')
+})
+
+it('gives the whole command for a project that needs a folder beside it, unless that may hold a secret', async () => {
+  const top = directoryWith({
+    'app/pyproject.toml': '[project]\ndependencies = ["common"]\n[tool.uv.sources]\ncommon = { path = "../common" }',
+    'app/src/data/a': '',
+    'common/pyproject.toml': '',
+  })
+  const options = [`--upload=${top}/app`, '--stateless', '--include', 'src/data', '--set', 'cwd=src']
+  const refusalWith = async (...more: string[]) =>
+    (await quorate('server', 'add', 'billing', ...options, ...more, '--', 'uv', 'run', 'app', '--include', 'a b'))
+      .stderr
+  const corrected = `--upload ${top} --include app/src/data --set cwd=app/src`
+  expect(await refusalWith()).toContain(` server add billing ${corrected} --stateless -- uv run app --include 'a b'\n`)
+  const withSecret = await refusalWith('-e', 'TOKEN=hunter2')
+  expect(withSecret).toContain(`repeat the command with ${corrected}\n`)
+  expect(withSecret).not.toContain('hunter2')
 })
 
 it('uploads no .env file that only the stored entry names', async () => {

@@ -10,6 +10,7 @@ import { quotedPath } from '../../../features/servers/volumes/core/image.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { readProjectCommand } from '../../../model/server/project-command.ts'
 import { isObject } from '../../../std/is-object.ts'
+import { userShell } from '../../../std/os/platform.ts'
 import { decodeText } from '../../../std/text/decode-text.ts'
 import { shellWord } from '../../printers/terminal.ts'
 import type { Source } from './upload-directory.ts'
@@ -73,8 +74,9 @@ export function requireLocalDependencies(source: Source): void {
   )
 }
 
-/** The options or keys with which the same command runs in an upload of the folder `up`. */
-function widerUpload({ directory, declaredAs, include }: Source, real: string, up: string, cwd: string | null): string {
+/** The command, options or keys with which the same server runs in an upload of the folder `up`. */
+function widerUpload(source: Source, real: string, up: string, cwd: string | null): string {
+  const { directory, declaredAs, commandLine, include } = source
   const inside = path.relative(path.join(real, up), real).replaceAll(path.sep, '/')
   const parent = path.posix.join((declaredAs ?? directory).replaceAll(path.sep, '/'), up).replace(/(?<=.)\/$/, '')
   const working = path.posix.join(inside, cwd ?? '')
@@ -83,6 +85,23 @@ function widerUpload({ directory, declaredAs, include }: Source, real: string, u
     const list = included.length === 0 ? '' : `, package.include to ${JSON.stringify(included)}`
     return `set package.upload to ${quotedPath(parent)}${list}, and cwd to ${quotedPath(working)}`
   }
-  const words = ['--upload', parent, ...included.flatMap((each) => ['--include', each]), '--set', `cwd=${working}`]
-  return `repeat the command with ${words.map((word) => shellWord(word)).join(' ')}`
+  const options = ['--upload', parent, ...included.flatMap((each) => ['--include', each]), '--set', `cwd=${working}`]
+  if (commandLine === undefined) return `repeat the command with ${shellLine(options)}`
+  return `${commandLine.self} ${shellLine(withUploadOptions(commandLine.words, options))}`
 }
+
+/** Puts `options` in the place of `--upload`, and removes the earlier `--include` and `--set cwd`. */
+function withUploadOptions(words: readonly string[], options: readonly string[]): string[] {
+  const end = words.includes('--') ? words.indexOf('--') : words.length
+  const own = words.slice(0, end).flatMap((word) => /^(--(?:upload|include|set))=(.*)/s.exec(word)?.slice(1) ?? word)
+  const isReplaced = (at: number): boolean =>
+    own[at] === '--upload' || own[at] === '--include' || (own[at] === '--set' && /^cwd=/.test(own[at + 1] ?? ''))
+  const corrected = own.flatMap((word, at) => {
+    if (at === own.lastIndexOf('--upload')) return options
+    return isReplaced(at) || isReplaced(at - 1) ? [] : word
+  })
+  return [...corrected, ...words.slice(end)]
+}
+
+const shellLine = (words: readonly string[]): string =>
+  words.map((word) => (word === '--' ? userShell().separator : shellWord(word))).join(' ')

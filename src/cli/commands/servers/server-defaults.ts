@@ -1,7 +1,8 @@
 /** Turns the flags of `server add` and `server update` that choose a server's processes and files into keys. */
 import type { ApiClient } from '../../../api/client/client.ts'
 import { authWhoami } from '../../../features/security/access/operations.ts'
-import { serverAdd, serverShow, serverUpdate } from '../../../features/servers/management/operations.ts'
+import { serverAdd, serverApply, serverShow, serverUpdate } from '../../../features/servers/management/operations.ts'
+import { alreadyExists } from '../../../features/servers/registry/errors.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import {
   hasUserVolumesKey,
@@ -19,6 +20,7 @@ import { warn, type Terminal } from '../../printers/terminal.ts'
 import type { EntryOptions } from './server-entry.ts'
 
 type Entry = Readonly<Record<string, unknown>>
+type Answer = Exclude<StateAnswer, 'unknown'>
 type Caller = Pick<ApiClient, 'call'>
 type Invocation = {
   readonly client: ApiClient
@@ -35,16 +37,31 @@ export async function addWithDefaults(
   entry: Entry,
 ): Promise<Omit<View<typeof serverAdd.output>, 'hostNotes'>> {
   const { client, name, options } = invocation
+  const added = await client.call(serverAdd, { ...entry, name, state: stateOf(options, entry) ?? 'unknown' })
+  return isCommand(entry) ? added : { ...added, defaults: [] }
+}
+
+/** Throws what `addWithDefaults` would throw for this command, and changes nothing. */
+export async function checkAddition({ client, name, options }: Invocation, given: Entry): Promise<void> {
+  const { name: _name, state: _state, ...entry } = given
+  const state = stateOf(options, entry) ?? undefined
+  // Only `server.apply` has a dry run, and a role may lack it.
+  if (!(await mayInvoke(client, serverApply))) return
+  try {
+    await client.call(serverApply, { name, entry, state, ifRevision: 0, dryRun: true })
+  } catch (error) {
+    throw error instanceof OperatingError && error.code === 'revision-mismatch' ? alreadyExists(name) : error
+  }
+}
+
+/** The answer of `--stateless` or `--stateful` for a new server. Throws if the entry contradicts it. */
+function stateOf(options: Invocation['options'], entry: Entry): Answer | null {
   const flagged = answerOf(options)
   if (flagged === 'stateful' && !isCommand(entry))
     throw new OperatingError('bad-request', '--stateful is for a command; for a URL, use --set isolation=...')
-  if (!isCommand(entry)) {
-    const added = await client.call(serverAdd, { ...entry, name, state: flagged ?? 'unknown' })
-    return { ...added, defaults: [] }
-  }
-  if (flagged !== null && entry['isolation'] !== undefined)
+  if (flagged !== null && isCommand(entry) && entry['isolation'] !== undefined)
     throw new OperatingError('bad-request', `--${flagged} chooses the isolation, which the entry sets too; keep one`)
-  return client.call(serverAdd, { ...entry, name, state: flagged ?? 'unknown' })
+  return flagged
 }
 
 /** Whether a new server with this entry gets an install without asking for one. See install-fallback.ts. */
@@ -65,7 +82,7 @@ export function namedHostsFlag(patch: Entry): { allowNamedHosts?: true } {
   return hasHosts || patch['sandbox'] === true ? { allowNamedHosts: true } : {}
 }
 
-function answerOf({ stateless, stateful }: Invocation['options']): StateAnswer | null {
+function answerOf({ stateless, stateful }: Invocation['options']): Answer | null {
   return stateless ? 'stateless' : stateful ? 'stateful' : null
 }
 

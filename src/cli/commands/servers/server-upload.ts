@@ -2,13 +2,14 @@
 import { stat } from 'node:fs/promises'
 import path from 'node:path'
 import type { Command } from 'commander'
-import { serverApply, serverShow, serverUpdate } from '../../../features/servers/management/operations.ts'
+import { serverShow } from '../../../features/servers/management/operations.ts'
 import { quotedPath } from '../../../features/servers/volumes/core/image.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { installDefaultOf, losesInstallDefault } from '../../../model/server/project-command.ts'
 import { isCommand, uploadKeysOf } from '../../../model/server/server-defaults.ts'
 import { isEnvFile, pendingUpload, uploadLimits } from '../../../model/server/upload.ts'
 import { isObject } from '../../../std/is-object.ts'
+import { sameValue } from '../../../std/same-value.ts'
 import { say, shellWord, warn } from '../../printers/terminal.ts'
 import { obstacleToFallback, sayDeclined } from './install-fallback.ts'
 import type { ServerInvocation } from './server.ts'
@@ -36,12 +37,19 @@ export function takesUpload(command: Command): Command {
     .option('--no-install', 'run the upload as it is')
 }
 
-/** Uploads what `--upload` names, and returns the entry or patch with its digest. */
-export async function withUpload<Given extends Entry>(
+export type PreparedUpload = {
+  /** The entry or patch, with `pendingUpload` in place of the digest. So a dry run can check it before a long upload. */
+  readonly entry: Entry
+  /** Uploads, and puts the digest into the completed entry. Absent if there is nothing to upload. */
+  readonly send?: <Completed extends Entry>(completed: Completed) => Promise<Completed>
+}
+
+/** Checks `--upload` and the options that belong to it. */
+export async function prepareUpload(
   invocation: ServerInvocation,
-  input: Given,
+  input: Entry,
   verb: 'add' | 'update',
-): Promise<Given> {
+): Promise<PreparedUpload> {
   const { client, name } = invocation
   const flagged = await withInstall(invocation, input, verb)
   const given =
@@ -51,7 +59,7 @@ export async function withUpload<Given extends Entry>(
   const { upload, include = [] } = invocation.options as UploadOptions
   if (upload === undefined) {
     if (include.length > 0) throw mistake('--include needs --upload with a directory')
-    return given
+    return { entry: given }
   }
   if (given['package'] === false || given['package'] === null)
     throw mistake('--upload makes a package, so it cannot be combined with --no-package')
@@ -67,39 +75,27 @@ export async function withUpload<Given extends Entry>(
   if (!isCommand(source.entry))
     throw mistake(`--upload needs a command to run, as in: server ${verb} ${name} --upload ${upload} -- node main.js`)
   // A watch makes its own uploads.
-  if (invocation.options.watch) return given
-  await refuseWrongKeys(invocation, given, verb)
-  const { uploadArchive, uploadDirectory } = await import('./send-upload.ts')
-  const { keys, hasEnvironment, warnings } = await (stats.isFile() ? uploadArchive : uploadDirectory)(
-    invocation,
-    source,
-  )
-  for (const warning of warnings) warn(invocation.terminal, warning)
-  const uploaded = { ...given, package: { ...packageOf(given), ...keys } }
-  return source.installsByDefault && hasEnvironment
-    ? declineInstall(invocation, uploaded, 'the upload has its own .venv')
-    : uploaded
+  if (invocation.options.watch) return { entry: given }
+  async function send<Completed extends Entry>(completed: Completed): Promise<Completed> {
+    const { uploadArchive, uploadDirectory } = await import('./send-upload.ts')
+    const commandLine = await printableCommandLine(invocation, input)
+    const sent = await (stats?.isFile() ? uploadArchive : uploadDirectory)(invocation, { ...source, commandLine })
+    for (const warning of sent.warnings) warn(invocation.terminal, warning)
+    const uploaded = { ...completed, package: { ...packageOf(completed), ...sent.keys } }
+    return source.installsByDefault && sent.hasEnvironment
+      ? declineInstall(invocation, uploaded, 'the upload has its own .venv')
+      : uploaded
+  }
+  return { entry: { ...given, package: { ...packageOf(given), upload: pendingUpload } }, send }
 }
 
-/**
- * Spares the user a long upload before a typing mistake is reported. The entry lacks its defaults so far, so only the
- * problems count that no further key could solve.
- */
-async function refuseWrongKeys(
-  { client, name }: ServerInvocation,
-  given: Entry,
-  verb: 'add' | 'update',
-): Promise<void> {
-  const entry = { ...given, package: { ...packageOf(given), upload: pendingUpload } }
-  try {
-    if (verb === 'add') await client.call(serverApply, { name, entry, dryRun: true })
-    else await client.call(serverUpdate, { ...entry, name, dryRun: true })
-  } catch (error) {
-    if (!(error instanceof OperatingError) || ['timeout', 'cancelled'].includes(error.code)) throw error
-    const problems = [error.details?.['problems'] ?? []].flat().map(String)
-    const certain = problems.filter((each) => /^\S+: (?:unknown key|expected )/.test(each))
-    if (certain.length > 0) throw mistake(`server ${JSON.stringify(name)}: ${certain.join('; ')}`)
-  }
+/** Undefined if the command may hold a secret, because an error can end up in the log of a CI job. */
+async function printableCommandLine(
+  { terminal, name, words }: ServerInvocation,
+  input: Entry,
+): Promise<Source['commandLine']> {
+  const { maskDefinition } = await import('../../../features/servers/registry/masking.ts')
+  return words && sameValue(maskDefinition(name, input), input) ? { self: terminal.self, words } : undefined
 }
 
 /** A new server gets the default install only if the command can take it back. */

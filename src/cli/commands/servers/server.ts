@@ -25,6 +25,7 @@ import { verbsOf, type Invocation } from '../../node-command.ts'
 import { printJson, printJsonText } from '../../printers/printers.ts'
 import {
   addWithDefaults,
+  checkAddition,
   getsDefaultInstall,
   isolationWithVolume,
   namedHostsFlag,
@@ -51,7 +52,7 @@ import { addLoginVerbs } from './server-login.ts'
 import { withUserVolumes } from './server-user-volumes.ts'
 import { withVolumeAroundSettings } from './server-volume-settings.ts'
 import { addVolumeVerbs, withVolumeKey } from './server-volume.ts'
-import { noteReplacedEnvironment, takesUpload, withUpload } from './server-upload.ts'
+import { noteReplacedEnvironment, prepareUpload, takesUpload, type PreparedUpload } from './server-upload.ts'
 import { addPinVerbs } from './server-pins.ts'
 import { addRolloutVerbs, followRollout, settled } from './server-rollout.ts'
 import { printPlan } from '../../printers/rollout-printers.ts'
@@ -65,7 +66,7 @@ export function addServer(program: Command, context: CommandContext): void {
   const nodeVerb = verbsOf(server, context)
   const verb: ServerVerb = (usage, description, handler) =>
     nodeVerb(usage, description, (invocation, name: string = '', rest: string | string[] = []) =>
-      handler({ ...invocation, name, target: [rest].flat() }),
+      handler({ ...invocation, name, target: [rest].flat(), words: wordsOf(program) }),
     )
   const waits = (command: Command): Command => command.option('--no-wait', 'do not wait for the server to start')
 
@@ -141,6 +142,12 @@ export function addServer(program: Command, context: CommandContext): void {
   addVolumeVerbs(server, context)
 }
 
+/** Commander keeps the words on the root command, but does not declare that. */
+function wordsOf(program: Command): readonly string[] {
+  const { rawArgs = [] } = program as { readonly rawArgs?: readonly string[] }
+  return rawArgs.slice(rawArgs.indexOf('server'))
+}
+
 export type ServerVerb = (
   usage: string,
   description: string,
@@ -175,6 +182,8 @@ type Options = NodeOptions &
 export type ServerInvocation = Invocation<Options> & {
   readonly name: string
   readonly target: readonly string[]
+  /** The command line, from the word `server` on. */
+  readonly words?: readonly string[]
   /** Set if the server is new: its entry as the user gave it, without defaults. */
   readonly newEntry?: Readonly<Record<string, unknown>> | undefined
   /** Gets the printed warning that a new server has lost a default, for the JSON of `apply`. */
@@ -205,7 +214,9 @@ async function headroom({ terminal, client, report }: ServerInvocation): Promise
 
 async function add(invocation: ServerInvocation): Promise<void> {
   const { terminal, client, name } = invocation
-  const input = await withVolumeKey(invocation, await inputOf(invocation, 'add'), 'add')
+  const { entry, send } = await inputOf(invocation, 'add')
+  if (send) await checkAddition(invocation, entry)
+  const input = send ? await send(entry) : entry
   const installs = await getsDefaultInstall(client, input)
   const { defaults, ...added } = await addWithDefaults(invocation, installs ? withInstallKey(input, true) : input)
   if (installs) say(terminal, `server ${name} ${defaultInstallNote}`)
@@ -213,19 +224,20 @@ async function add(invocation: ServerInvocation): Promise<void> {
   await awaitStart({ ...invocation, newEntry: input }, 'registered', added)
 }
 
-/** The request that the flags of `server update` stand for. */
+/** The request that the flags of `server update` stand for. Uploads only after a dry run has accepted it. */
 async function changeOf(invocation: ServerInvocation): Promise<{ readonly name: string }> {
-  const { options, name } = invocation
+  const { client, options, name } = invocation
   const { dryRun, force } = options
-  const input = await withAnswer(
-    invocation,
-    await withVolumeKey(invocation, await inputOf(invocation, 'update'), 'update'),
-  )
+  const { entry, send } = await inputOf(invocation, 'update')
+  const input = await withAnswer(invocation, entry)
   const isolation = await isolationWithVolume(invocation, input)
   const unpackaged = await packageWithCommand(invocation, input)
   await noteReplacedEnvironment(invocation, input)
   const flags = { dryRun, force, ...namedHostsFlag(input) }
-  return { ...input, ...isolation, ...unpackaged, name, ...flags }
+  const change = { ...input, ...isolation, ...unpackaged, name, ...flags }
+  if (!send) return change
+  await client.call(serverUpdate, { ...change, dryRun: true })
+  return send(change)
 }
 
 async function update(invocation: ServerInvocation): Promise<void> {
@@ -260,7 +272,7 @@ async function allow(invocation: ServerInvocation): Promise<void> {
   await followRollout(invocation, { rolloutId, version, warnings: changed.warnings })
 }
 
-async function inputOf(invocation: ServerInvocation, verb: 'add' | 'update'): Promise<{ name: string }> {
+async function inputOf(invocation: ServerInvocation, verb: 'add' | 'update'): Promise<PreparedUpload> {
   const { terminal, client, name, target } = invocation
   const options = invocation.options as EntryOptions
   const bundle = options.file !== undefined && (await isBundleFile(options.file)) ? options.file : undefined
@@ -276,7 +288,9 @@ async function inputOf(invocation: ServerInvocation, verb: 'add' | 'update'): Pr
   })
   const entry = bundle === undefined ? await withUploadedDocument(client, given) : given
   const uploading = { ...invocation, options: { ...invocation.options, upload: bundle ?? options.upload } }
-  return withUserVolumes(invocation, { ...(await withUpload(uploading, entry, verb)), name }, verb)
+  const prepared = await prepareUpload(uploading, entry, verb)
+  const forUsers = await withUserVolumes(invocation, { ...prepared.entry, name }, verb)
+  return { ...prepared, entry: await withVolumeKey(invocation, forUsers, verb) }
 }
 
 async function enable(invocation: ServerInvocation): Promise<void> {

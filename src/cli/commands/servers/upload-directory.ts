@@ -29,6 +29,8 @@ export type Source = {
   readonly isRemembered?: boolean
   /** How a file for `apply` names the directory. */
   readonly declaredAs?: string
+  /** The command that names the directory, for an error that corrects it. */
+  readonly commandLine?: { readonly self: string; readonly words: readonly string[] } | undefined
   readonly entry: Entry
   /** The cluster will install the upload's dependencies. */
   readonly installs?: boolean
