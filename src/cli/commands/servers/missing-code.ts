@@ -95,7 +95,7 @@ function withUploadOptions(words: readonly string[], options: readonly string[])
   const end = words.includes('--') ? words.indexOf('--') : words.length
   const own = words.slice(0, end).flatMap((word) => /^(--(?:upload|include|set))=(.*)/s.exec(word)?.slice(1) ?? word)
   const isReplaced = (at: number): boolean =>
-    own[at] === '--upload' || own[at] === '--include' || (own[at] === '--set' && /^cwd=/.test(own[at + 1] ?? ''))
+    own[at] === '--upload' || own[at] === '--include' || (own[at] === '--set' && (own[at + 1] ?? '').startsWith('cwd='))
   const corrected = own.flatMap((word, at) => {
     if (at === own.lastIndexOf('--upload')) return options
     return isReplaced(at) || isReplaced(at - 1) ? [] : word

@@ -224,7 +224,7 @@ async function add(invocation: ServerInvocation): Promise<void> {
   await awaitStart({ ...invocation, newEntry: input }, 'registered', added)
 }
 
-/** The request that the flags of `server update` stand for. Uploads only after a dry run has accepted it. */
+/** The request that the flags of `server update` stand for. Uploads only after a dry run has checked it. */
 async function changeOf(invocation: ServerInvocation): Promise<{ readonly name: string }> {
   const { client, options, name } = invocation
   const { dryRun, force } = options
@@ -236,7 +236,10 @@ async function changeOf(invocation: ServerInvocation): Promise<{ readonly name: 
   const flags = { dryRun, force, ...namedHostsFlag(input) }
   const change = { ...input, ...isolation, ...unpackaged, name, ...flags }
   if (!send) return change
-  await client.call(serverUpdate, { ...change, dryRun: true })
+  await client.call(serverUpdate, { ...change, dryRun: true }).catch((error: unknown) => {
+    // The upload itself may give the right: whoever sends the files that a server has counts as their sender.
+    if (!(error instanceof OperatingError) || error.code !== 'denied') throw error
+  })
   return send(change)
 }
 
