@@ -97,7 +97,7 @@ export function embeddedCredentials(value: string): string[] {
 }
 
 /** `tcp:db;Password=P@ssword` only looks like a login. Masking up to the `@` would take the name from the rest. */
-function loginPasswords(text: string): string[] {
+export function loginPasswords(text: string): string[] {
   return connectionPasswords(text).filter((password) => !/;(?:password|pwd)=[^;]*$/i.test(password))
 }
 

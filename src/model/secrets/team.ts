@@ -5,9 +5,16 @@
  */
 import type { ConfiguredServer } from '../server/configured-server.ts'
 import { inputPrefix, isSecretVariable } from './names.ts'
-import { assignedSecrets, basicSecrets, namedArguments, urlPasswords, type Environment } from './settings.ts'
+import {
+  assignedSecrets,
+  basicSecrets,
+  loginPasswords,
+  namedArguments,
+  urlPasswords,
+  type Environment,
+} from './settings.ts'
 import { generatedTokens, isLocation, looksRandom } from './shapes.ts'
-import { connectionPasswords, redactText } from './text.ts'
+import { redactText } from './text.ts'
 
 /** Where an entry has a secret. `name` is what `publicValues` calls it. */
 export type SecretSource = {
@@ -77,7 +84,7 @@ function secretsIn({ value, source: { name } }: TeamSecret): string[] {
     ...pairedValues(value, isAuthorization).flatMap(authorizationSecrets),
     ...urlPasswords(value),
     // `from:ada@example.org` has the form of a login too, and `redactText` can tell them apart.
-    ...connectionPasswords(value).filter((password) => !redactText(value).includes(password)),
+    ...loginPasswords(value).filter((password) => !redactText(value).includes(password)),
   ]
 }
 
