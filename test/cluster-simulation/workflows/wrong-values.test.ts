@@ -126,17 +126,24 @@ it('puts no missing result into a text', () =>
         expect(api.requests.pop().json).toEqual({ text: 'Hello! none' })
       }
 
+    const nulls = [
+      [skipped, 'Error: ${{ steps.a-draft.error }}'],
+      [{ value: '${{ null }}' }, 'It is ${{ steps.a-draft.output }}'],
+      [{ value: { a: null } }, 'It is ${{ steps.a-draft.output.a }}'],
+    ]
+    for (const [draft, template] of nulls) {
+      expect((await sending(draft, template)).error.message).toContain('give a default')
+      expect(api.requests).toEqual([])
+    }
+
     const cases = [
       [skipped, '${{ steps.a-draft.output }}', null],
       [skipped, 'It was ${{ steps.a-draft.status }}', 'It was skipped'],
-      [skipped, 'Error: ${{ steps.a-draft.error }}', 'Error: null'],
       [skipped, 'JSON: ${{ toJson(steps.a-draft.output) }}', 'JSON: null'],
-      [{ value: '${{ null }}' }, 'It is ${{ steps.a-draft.output }}', 'It is null'],
       [{ value: '' }, 'Hi${{ steps.a-draft.output }}', 'Hi'],
       [skipped, 'Hi${{ steps.a-draft.status == "succeeded" ? steps.a-draft.output : "" }}', 'Hi'],
       [skipped, 'Sent: ${{ steps.a-draft.output != null }}', 'Sent: false'],
       [failed, 'It ${{ steps.a-draft.status }}', 'It failed'],
-      [{ value: { a: null } }, 'It is ${{ steps.a-draft.output.a }}', 'It is null'],
       [{ value: false }, 'It is ${{ steps.a-draft.output }}', 'It is false'],
       [{ value: 0 }, 'Count: ${{ steps.a-draft.output }}', 'Count: 0'],
     ]
