@@ -14,14 +14,12 @@ const upload = directoryWith({
 
 beforeAll(() => succeeds('server', 'add', 'notes', '--upload', upload, ...quick, '--', 'node', 'main.mjs', 'first'))
 
+const stubbornHelper = `spawn('sh', ['-c', 'trap "" TERM; sleep 600'], { stdio: 'inherit' })`
+
 it.each([
   ['npm', ['npm', 'start', '--silent'], ''],
-  ['a shell', ['sh', '-c', 'node main.mjs; exit $?'], ''],
-  [
-    'nothing, beside a helper with its input and output',
-    ['node', 'main.mjs'],
-    `spawn('sleep', ['600'], { stdio: 'inherit' })`,
-  ],
+  ['a shell with a pipeline', ['sh', '-c', 'node main.mjs | cat'], ''],
+  ['the node, beside a helper that ignores SIGTERM', ['node', 'main.mjs'], stubbornHelper],
 ])('stores the save of a server that is started by %s', async (text, command, more) => {
   await succeeds('server', 'update', 'notes', '--yes', '--', ...command)
   const saveSlowly = `const { spawn } = await import('node:child_process')

@@ -59,7 +59,7 @@ export type Confinement = RefusalSource & {
   /** The process's own directories in the data directory. Known after `spawn`. */
   readonly directories: readonly string[]
   /** Asks the server to end, in place of SIGTERM to its group. */
-  terminate(): void
+  terminate(): number | undefined
   /** Why the confinement ended the process, if it did. */
   readonly stopReason: string | null
   /** What the confinement denied the process, as one clause, if these stderr lines show that it mattered. */
@@ -170,7 +170,7 @@ export class Child {
     const { exitCode, signalCode } = this.#process
     // Launchers and bubblewrap report a child's SIGTERM as code 143.
     const isTerminated = this.#signals === 1 && (signalCode === 'SIGTERM' || exitCode === 143)
-    return this.#signals === 2 || (exitCode !== 0 && !isTerminated)
+    return exitCode !== 0 && !isTerminated
   }
 
   /** The masked line of stderr that best explains why the process ended (last-words.ts). */

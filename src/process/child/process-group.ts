@@ -60,12 +60,19 @@ function livingMember(group: number, known: number): number | null {
 }
 
 /** One step of a stop: the end of the process's input, or a signal. */
-export type StopStep = { readonly isSignal: boolean; readonly take: () => void }
+export type StopStep = {
+  readonly isSignal: boolean
+  /** Returns the process that it has frozen on purpose, if any. */
+  readonly take: () => number | undefined
+}
 
 /** Lets the owner of a process choose the instant of a step, and inspect the process before it. */
 export type StepTaker = (step: StopStep) => Promise<void>
 
-export const takeAtOnce: StepTaker = ({ take }) => Promise.resolve(take())
+export const takeAtOnce: StepTaker = ({ take }) => {
+  take()
+  return Promise.resolve()
+}
 
 export type EndGroupOptions = {
   readonly group: number
@@ -74,7 +81,7 @@ export type EndGroupOptions = {
   /** How long the group may take to exit before the first signal. */
   readonly graceMs: number
   /** Replaces SIGTERM to the whole group. */
-  readonly terminate?: (() => void) | undefined
+  readonly terminate?: StopStep['take'] | undefined
   readonly takeStep?: StepTaker | undefined
 }
 
@@ -88,7 +95,7 @@ export async function endGroup(options: EndGroupOptions): Promise<boolean> {
   return isGoneWithin({ group, clock }, limits.killWaitMs)
 }
 
-export function signalGroup(group: number, signal: NodeJS.Signals): void {
+export function signalGroup(group: number, signal: NodeJS.Signals): undefined {
   try {
     process.kill(-group, signal)
   } catch {

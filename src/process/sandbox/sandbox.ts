@@ -145,8 +145,10 @@ export class Sandbox implements Confinement {
   }
 
   /** Spares bubblewrap, whose end would kill the server before it could clean up. */
-  terminate(): void {
-    if (this.#pid !== undefined) this.#resources.push(terminateTree(this.#pid, this.#monitors, this.#options.clock))
+  terminate(): number | undefined {
+    const termination = this.#pid === undefined ? null : terminateTree(this.#pid, this.#monitors, this.#options.clock)
+    if (termination !== null) this.#resources.push(termination)
+    return termination?.frozen
   }
 
   close(): void {

@@ -1,35 +1,37 @@
 /**
  * A sandbox ends with its command. If that is a launcher, such as `npm start` or a shell, SIGTERM ends it at once, and
- * the kernel then kills the server in the middle of its cleanup. So a launcher gets the signal only after its child
- * has ended. A launcher is a process that has passed its input and output on to a child.
+ * the kernel would then kill the server in the middle of its cleanup. So the bubblewrap process that waits for the
+ * command is frozen until every process inside has ended.
  */
-import type { Clock } from '../../std/clock.ts'
-import { descriptorTarget, processTree, readStat } from '../../std/os/process-tree.ts'
+import type { Clock, Timer } from '../../std/clock.ts'
+import { processTree, readStat } from '../../std/os/process-tree.ts'
 
-const pollMs = 50
+export type Termination = { readonly frozen: number; close(): void }
 
-/** Sends SIGTERM to each process of the tree, except for the first `monitors`. `close` ends the attempt. */
-export function terminateTree(root: number, monitors: number, clock: Clock): { close(): void } {
-  const pids = processTree(root).slice(monitors)
-  const streamsOf = (pid: number): string => `${descriptorTarget(pid, 0)} ${descriptorTarget(pid, 1)}`
-  const launches = pids.flatMap((child) => {
-    const parent = readStat(child)?.parent ?? 0
-    return descriptorTarget(child, 1) !== null && streamsOf(child) === streamsOf(parent) ? [{ parent, child }] : []
-  })
-  const isLauncher = (pid: number): boolean =>
-    launches.some(({ parent, child }) => parent === pid && readStat(child)?.isZombie === false)
-  let timer: ReturnType<Clock['after']> | null = null
-  const signal = (remaining: readonly number[]): void => {
-    const { due = [], later = [] } = Object.groupBy(remaining, (pid) => (isLauncher(pid) ? 'later' : 'due'))
-    // The id of a process that has ended may belong to another by now.
-    for (const pid of new Set(due).intersection(new Set(processTree(root))))
-      try {
-        process.kill(pid, 'SIGTERM')
-      } catch {
-        // The process has already ended.
-      }
-    if (later.length > 0) timer = clock.after(pollMs, () => signal(later))
+const pollMs = 10
+
+/** Sends SIGTERM to each process of the tree after its first `monitors`. Null if there is none yet. */
+export function terminateTree(root: number, monitors: number, clock: Clock): Termination | null {
+  const [monitor, init, ...others] = processTree(root).slice(monitors - 1)
+  if (monitor === undefined || init === undefined) return null
+  signal(monitor, 'SIGSTOP')
+  for (const pid of [init, ...others]) signal(pid, 'SIGTERM')
+  let timer: Timer
+  // The init process of a sandbox ends last. It stays a zombie while its parent is frozen, so no id can be reused.
+  const poll = (): void => {
+    const stat = readStat(init)
+    if (stat?.parent !== monitor) return
+    if (stat.isZombie) signal(monitor, 'SIGCONT')
+    else timer = clock.after(pollMs, poll)
   }
-  signal(pids)
-  return { close: () => timer?.cancel() }
+  timer = clock.after(pollMs, poll)
+  return { frozen: monitor, close: () => timer.cancel() }
+}
+
+function signal(pid: number, name: NodeJS.Signals): void {
+  try {
+    process.kill(pid, name)
+  } catch {
+    // The process has already ended.
+  }
 }

@@ -22,6 +22,7 @@ export class Ending {
   readonly #options: EndingOptions
   /** Null until a look has shown whether a cancelled call has changed files. */
   #hasCallWritten: boolean | null = null
+  #wasSignalled = false
   #isAsLastSeen: (() => Promise<boolean>) | null = null
   /** The stamps that the open files had before the stop began to wait for them. */
   #stampsBefore: ReadonlySet<string> = new Set()
@@ -40,8 +41,8 @@ export class Ending {
       // The directory cannot be read, which the last checkpoint reports.
       this.#hasCallWritten = true
     } finally {
-      take()
-      processes.release()
+      processes.release(take())
+      this.#wasSignalled ||= isSignal
     }
   }
 
@@ -73,7 +74,8 @@ export class Ending {
       this.#hasCallWritten ||= isSignal ? hasShrunk : !isClean
     }
     const open = await files.rewritten()
-    const isAlive = !files.hasLostProcess()
+    // After SIGTERM, a launcher or the server may have ended while other processes remain.
+    const isAlive = this.#wasSignalled || !files.hasLostProcess()
     // A new file has no stored content to keep, also if it is renamed later.
     const created = open.size === 0 ? open : (await copy.describeChanges(open)).created
     const earlier = isSignal || !isAlive ? this.unfinished : new Set<bigint>()

@@ -43,18 +43,20 @@ export class ServerProcesses {
     }
   }
 
-  thaw(): void {
+  /** `except` is a process of the tree that stays frozen. */
+  thaw(except?: number): void {
     const stopped = this.#stopped.splice(0)
     this.#frozenTree = null
-    for (const target of stopped.toReversed()) signal(target, 'SIGCONT')
+    const targets = except === undefined ? stopped : processTree(this.#root).filter((pid) => pid !== except)
+    for (const target of targets.toReversed()) signal(target, 'SIGCONT')
     // A descendant that this freeze did not meet has probably ended.
     if (stopped.length > 0) this.#unguard([...this.#guarded].filter((target) => !stopped.includes(target)))
   }
 
   /** Thaws the processes for good, so that they can end. */
-  release(): void {
+  release(except?: number): void {
     this.#isReleased = true
-    this.thaw()
+    this.thaw(except)
     this.#unguard([...this.#guarded])
   }
 

@@ -6,7 +6,7 @@
 import pLimit from 'p-limit'
 import type { SentCall } from '../../../mcp/upstream/stdio/volume-link.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { StopStep } from '../../../process/child/process-group.ts'
+import { takeAtOnce, type StopStep } from '../../../process/child/process-group.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
 import { sameValue } from '../../../std/same-value.ts'
@@ -201,7 +201,7 @@ export class Session {
 
   /** Takes one step of the process's stop, after `end`. */
   async takeStep(step: StopStep): Promise<void> {
-    if (this.#process === null || !this.#isReady) return step.take()
+    if (this.#process === null || !this.#isReady) return takeAtOnce(step)
     await this.#ending.step(step, this.#options.processesOf(this.#process.pid), this.#process.files)
   }
 

@@ -51,7 +51,7 @@ async function withServer(beforeReady = '') {
     stop: async (atExit = '') => {
       server.attached.processEnded()
       const exited = once(child, 'exit')
-      const take = () => child.stdin.end(`${atExit}; process.exit(0)\n`)
+      const take = () => void child.stdin.end(`${atExit}; process.exit(0)\n`)
       await settled(server.attached.takeStep({ isSignal: false, take }), 25)
       await exited
       await server.attached.detach(false)
@@ -176,7 +176,7 @@ describe.runIf(process.platform === 'linux')('a stop during a cancelled call', (
     await server.attached.takeStep({ isSignal: false, take: () => undefined })
     await act(`fs.rmSync('a')`)
     const exited = once(child, 'exit')
-    await server.attached.takeStep({ isSignal: true, take: () => child.kill('SIGTERM') })
+    await server.attached.takeStep({ isSignal: true, take: () => void child.kill('SIGTERM') })
     await exited
     await server.attached.detach(false)
     expect(await stored()).toEqual({ a: 'old', b: 'old' })
