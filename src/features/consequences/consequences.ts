@@ -126,20 +126,27 @@ export class Consequences {
       const next = after.servers.get(name)
       return !keepsUsers || next === undefined || this.#placesOf(name).some((place) => next.finds?.(place) === false)
     })
+    // A busy node may be declared down while it is asked.
+    const hosts = new Map(atRisk.map((name) => [name, this.#ports.hostsOf(name)]))
     const { files, silentNodes } = await this.#ports.fileInventory.of(atRisk)
     const text = `files outside volumes on ${silentNodes.join(', ')} could not be counted, and may become unreachable`
     const stored = [...files, ...this.#present.accounts()]
     if (silentNodes.length === 0) return { stored, caveats: [] }
-    const ofUpdates = atRisk.flatMap((name) => this.#uncountedFiles(name, after, silentNodes))
+    const ofUpdates = [...hosts].flatMap(([name, nodes]) =>
+      this.#uncountedFiles(
+        name,
+        after,
+        silentNodes.filter((node) => nodes.has(node)),
+      ),
+    )
     const isCovered = ofUpdates.length === atRisk.length
     return { stored, caveats: isCovered ? ofUpdates : [...ofUpdates, { kind: 'files', name: null, text }] }
   }
 
   /** The warning that needs consent, if a silent node runs the server, and may have files that the next version hides. */
-  #uncountedFiles(name: string, after: Situation, silentNodes: readonly string[]): Consequence[] {
+  #uncountedFiles(name: string, after: Situation, hosts: readonly string[]): Consequence[] {
     const next = after.servers.get(name)
     const mayHide = this.#placesOf(name).some((each) => each.place !== 'volume' && next?.finds?.(each) === false)
-    const hosts = silentNodes.filter((node) => this.#ports.hasReplica(name, node))
     return mayHide && hosts.length > 0 ? [{ kind: 'files', name, text: uncountedFilesText(name, hosts) }] : []
   }
 

@@ -14,7 +14,8 @@ export type ConsequencePorts = Pick<WholeEntryParts, 'registry' | 'changes' | 'f
   readonly module: HoldingPorts['module']
   readonly storedSettings: StoredSettings
   readonly fileInventory: Pick<Inventory, 'of' | 'find'>
-  readonly hasReplica: (server: string, node: string) => boolean
+  /** The nodes that run a server. One that is down has lost its users, and their files there are left behind already. */
+  readonly hostsOf: (server: string) => ReadonlySet<string>
   /** Those in force, from nodes' files and from the stored settings. */
   readonly policies: () => readonly PolicyFacts[]
   readonly hasUsableSecret: (workflow: string, webhook: WebhookState) => boolean

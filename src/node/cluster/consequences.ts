@@ -6,6 +6,7 @@ import type { Consequences } from '../../features/consequences/consequences.ts'
 import { asWarnings, handlePreview, warnOfConsequences } from '../../features/consequences/handlers.ts'
 import type { ConsequencePorts } from '../../features/consequences/ports.ts'
 import { RegistryChanges } from '../../features/servers/registry/changes.ts'
+import { nodeDown } from '../../features/servers/registry/state/replicas.ts'
 import { userVolumesState } from '../../features/servers/volumes/per-user/state.ts'
 import { workflowState } from '../../features/workflows/state/module.ts'
 import { openSecret } from '../../features/workflows/webhooks/secrets.ts'
@@ -72,7 +73,10 @@ function portsOf(parts: ConsequenceParts): ConsequencePorts {
     registry,
     storedSettings,
     changes: new RegistryChanges(registry, () => cluster.state.replicasByServer(), { authority: parts.trust }),
-    hasReplica: (server, node) => cluster.state.replicasByServer().get(server)?.has(node) === true,
+    hostsOf: (server) => {
+      const replicas = [...(cluster.state.replicasByServer().get(server)?.values() ?? [])]
+      return new Set(replicas.filter(({ reason }) => reason !== nodeDown).map(({ node }) => node))
+    },
     facts: () => ({
       authentication: access.isEnabled,
       guards: registry.config.registry,

@@ -55,6 +55,16 @@ it('needs consent for an update that may hide files which a busy node has not co
     for (const [server, patch] of harmless) expect(await losses(server, patch), JSON.stringify(patch)).toEqual([])
   }))
 
+it('only warns of the files on a node that is already down', () =>
+  inOffice({}, async ({ cluster, add }) => {
+    await add('layer')
+    cluster.machine('n3').kill()
+    await cluster.time.sleep(30_000)
+    const { warnings } = await cluster.admin('PATCH /servers/layer?dryRun=true', { env: { MODE: 'quiet' } })
+    expect(warnings.filter(leavesFilesBehind)).toEqual([])
+    expect(warnings).toContainEqual(expect.stringContaining('on n3 could not be counted'))
+  }))
+
 it('needs consent if no node says which files in the volume the next version would find', () =>
   inOffice({ nodes: 1 }, async ({ cluster, add }) => {
     await add('s', { command: 'npx', args: ['-y', 'notes@1.0.0'], package: true, volume: true })
