@@ -42,7 +42,7 @@ export const rightsMutants: readonly Mutant[] = [
     name: 'trigger-acts-as-a-replaced-key',
     what: 'a schedule or a webhook starts its runs as the ended key',
     file: 'src/features/security/access/run-bounds.ts',
-    search: 'successor === undefined ? applier : { ...applier, principal: successor }',
+    search: '{ ...applier, principal: successor }',
     replace: 'applier',
     within: after('replaced'),
   },
