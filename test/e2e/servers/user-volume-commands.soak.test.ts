@@ -42,7 +42,8 @@ it('lists, exports, imports and deletes them', async () => {
 })
 
 it('keeps them through a change of a limit, and through a change to one volume for all', async () => {
-  await succeeds('server', 'update', 'notes', '--set', 'volume.totalBytesMax=1GiB')
+  // The update may bring a newer package, and the node that has just been killed cannot count its files.
+  await succeeds('server', 'update', 'notes', '--yes', '--set', 'volume.totalBytesMax=1GiB')
   expect(await read('bob')).toBe('of ada')
   expect(await succeeds('server', 'update', 'notes', '--volume', '--yes')).toMatch(/does not use the volume of 1 user/)
   expect(await read('bob')).toBe(false)
