@@ -1,5 +1,5 @@
 import { installMutants } from './cli/install/mutants.ts'
-import { autopilotMutants } from './cluster/autopilot/mutants.ts'
+import { autopilotMutants } from './integration/cluster/autopilot/mutants.ts'
 import { gossipMutants } from './cluster/gossip/mutants.ts'
 import { mutants as raftMutants } from './consensus-simulation/mutants/mutants.ts'
 

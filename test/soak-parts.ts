@@ -34,7 +34,7 @@ const shards = (name: string, count: number, files: readonly string[]): SoakPart
     shard: `${at + 1}/${count}`,
   }))
 
-/** One part for each folder of `test/e2e`, and one for `test/demo`. */
+/** One part for each folder of `test/e2e`, and one for `test/e2e/demo`. */
 const folderOf = (file: string): string => file.replace('test/', '').split('/').slice(0, -1).slice(0, 2).join('-')
 
 /** At the size that a newcomer runs. */
@@ -56,7 +56,7 @@ export const soakParts: readonly SoakPart[] = [
   suite('browser', [...vitest, '--config', 'test/browser/vitest.config.ts']),
   suite('sandbox', [...vitest, '--config', 'test/sandbox/vitest.config.ts']),
   suite('deploy', ['bash', 'test/deploy/run.sh']),
-  suite('hosts', ['bash', 'test/deploy/hosts/run.sh']),
+  suite('hosts', ['bash', 'test/hosts/run.sh']),
   suite('published', ['bash', 'test/published/run.sh']),
   suite('interop', ['bash', 'test/interop/run.sh']),
   { name: 'macos', command: ['bash', 'scripts/as-macos.sh', ...onMacos], files: [] },

@@ -15,7 +15,7 @@ describe('the tiers', () => {
   it('put a new file in the suite of its folder, or in npm test', () => {
     expect(suiteOf('test/new-folder/new.test.ts')).toBe('quick')
     expect(suiteOf('test/e2e/cluster/new.test.ts')).toBe('e2e')
-    expect(suiteOf('test/e2e/cluster/three-nodes.test.ts')).toBe('quick')
+    expect(suiteOf('test/smoke/three-nodes.test.ts')).toBe('quick')
     expect(suiteOf('test/e2e/cluster/three-nodes-more.test.ts')).toBe('e2e')
   })
 

@@ -71,5 +71,5 @@ jobs:
       - run: node dist/cli/main.js version
       # The CLI's other tests start a node, or assert on POSIX permissions, links or shells.
       - run: >-
-          npx vitest run test/cli/connect.test.ts test/cli/platforms.test.ts test/cli/stdio-bridge.test.ts
+          npx vitest run test/cli/connect.test.ts test/cli/platforms.test.ts test/integration/cli/stdio-bridge.test.ts
           test/cli/saved-keys.test.ts test/cli/session.test.ts test/cli/server-printers.test.ts

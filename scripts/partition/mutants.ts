@@ -5,7 +5,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { autopilotMutants } from '../../test/cluster/autopilot/mutants.ts'
+import { autopilotMutants } from '../../test/integration/cluster/autopilot/mutants.ts'
 import { buildPatched, type SourcePatch } from '../../test/e2e/other-build.ts'
 import { gossipMutants } from '../../test/cluster/gossip/mutants.ts'
 import { mutants as raftMutants } from '../../test/consensus-simulation/mutants/mutants.ts'

@@ -1,4 +1,4 @@
-/** What the CLI does on other systems, with a faked platform. `test/e2e/windows` runs it with Node.js for Windows. */
+/** What the CLI does on other systems, with a faked platform. `test/programs/windows` runs it with Node.js for Windows. */
 import * as fs from 'node:fs'
 import path from 'node:path'
 import { Command } from 'commander'

@@ -1,6 +1,6 @@
 import type { IncomingHttpHeaders, ServerResponse } from 'node:http'
 import { onTestFinished } from 'vitest'
-import { listen } from '../mcp/upstream/raw-http-server.ts'
+import { listen } from '../integration/mcp/upstream/raw-http-server.ts'
 
 /** One HTTP request to a scripted node. */
 export type Asked = {

@@ -1,4 +1,4 @@
-/** What `uninstall` deletes and keeps, in temporary folders. test/deploy/hosts runs the whole command under systemd. */
+/** What `uninstall` deletes and keeps, in temporary folders. test/hosts runs the whole command under systemd. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import {

@@ -4,7 +4,7 @@ import type { Gate } from '../../src/replica/model.ts'
 import { standalone, type ReplicaSpec } from '../../src/replica/spec.ts'
 import { Random } from '../../src/std/random.ts'
 import { ManualClock } from '../cluster/consensus/manual-clock.ts'
-import { recordedLog, stdioServer } from '../mcp/upstream/upstreams-under-test.ts'
+import { recordedLog, stdioServer } from '../integration/mcp/upstream/upstreams-under-test.ts'
 import { simulatedCall, SimulatedProcesses } from './simulated-processes.ts'
 
 type RunOptions = Partial<Omit<ReplicaSpec, 'server'>> & { gate?: Gate | null; idleMs?: number | null; server?: object }

@@ -1,4 +1,4 @@
-/** What `install` tells the operator. test/deploy/hosts/advice.soak.test.ts follows that advice under systemd. */
+/** What `install` tells the operator. test/hosts/advice.test.ts follows that advice under systemd. */
 import { mkdirSync, mkdtempSync, rmSync, utimesSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'

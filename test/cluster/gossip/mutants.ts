@@ -4,11 +4,11 @@ import type { Mutant } from '../../consensus-simulation/mutants/mutant.ts'
  * Bugs that other gossip implementations had, or that this one could get: see test/consensus-simulation/mutants. Each names the
  * test file that must fail. `sim.test.ts` runs seeds, and the others have one case per rule.
  */
-const sim = 'test/cluster/gossip/sim.test.ts'
+const sim = 'test/integration/cluster/gossip/sim.test.ts'
 const membership = 'test/cluster/gossip/membership.test.ts'
 const probing = 'test/cluster/gossip/probing.test.ts'
 const keyValues = 'test/cluster/gossip/key-values.test.ts'
-const churn = 'test/cluster/gossip/churn.test.ts'
+const churn = 'test/integration/cluster/gossip/churn.test.ts'
 
 export const gossipMutants: readonly Mutant[] = [
   {

@@ -125,7 +125,7 @@ export const directoryMutants: readonly Mutant[] = [
     file: 'src/net/identity/namesakes.ts',
     search: 'a.directory !== b.directory',
     replace: 'a.node !== b.node',
-    within: 'test/net/transport/websocket-transport.test.ts#another data directory',
+    within: 'test/integration/net/transport/websocket-transport.test.ts#another data directory',
   },
   {
     name: 'namesake-keeps-the-lanes',
@@ -141,7 +141,7 @@ export const directoryMutants: readonly Mutant[] = [
     file: 'src/cluster/storage/vote-cross-check.ts',
     search: 'vote?.directory ?? directory',
     replace: 'vote?.directory',
-    within: 'test/cluster/storage/directory-id.test.ts#older release',
+    within: 'test/integration/cluster/storage/directory-id.test.ts#older release',
   },
   {
     name: 'replacement-keeps-the-token',

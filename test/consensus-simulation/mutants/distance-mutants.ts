@@ -11,7 +11,7 @@ export const distanceMutants: readonly Mutant[] = [
     file: 'src/state/reads.ts',
     search: '    this.#waiting.add(read)\n',
     replace: '    ;((this.#inFlight.get(this.#lastId)?.reads ?? this.#waiting) as Set<Read>).add(read)\n',
-    within: 'test/state/reads.test.ts',
+    within: 'test/integration/state/reads.test.ts',
   },
   {
     name: 'read-takes-the-next-answer',
@@ -52,6 +52,6 @@ export const distanceMutants: readonly Mutant[] = [
     file: 'src/node/consensus-pause.ts',
     search: 'return leader !== self && ',
     replace: 'return ',
-    within: 'test/node/consensus-pause.test.ts',
+    within: 'test/integration/node/consensus-pause.test.ts',
   },
 ]

@@ -3,7 +3,7 @@ import type { Mutant } from './mutant.ts'
 const changes = 'src/features/cluster/membership/changes/member-changes.ts'
 const scenario = (name: string): string => `test/cluster-simulation/cluster/outages.test.ts#${name}`
 
-/** Each breaks one rule for members that come and go. Autopilot's own rules are in test/cluster/autopilot/mutants.ts. */
+/** Each breaks one rule for members that come and go. Autopilot's own rules are in test/integration/cluster/autopilot/mutants.ts. */
 export const outageMutants: readonly Mutant[] = [
   {
     name: 'demotion-forgets-the-node',
@@ -27,7 +27,7 @@ export const outageMutants: readonly Mutant[] = [
     file: 'src/blobs/copies.ts',
     search: 'demote: isOneOfSeveralVoters,',
     replace: 'demote: false,',
-    within: 'test/blobs/copies.test.ts#demotes a voter only',
+    within: 'test/integration/blobs/copies.test.ts#demotes a voter only',
   },
   {
     name: 'removal-keeps-the-token',

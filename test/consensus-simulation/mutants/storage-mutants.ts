@@ -42,7 +42,7 @@ export const storageMutants: readonly Mutant[] = [
     search:
       "return viewOf(bytes).getUint32(4) === crc32(bytes.subarray(8)) ? undefined : damaged('its checksum does not match')",
     replace: 'return undefined',
-    within: 'test/cluster/storage/fuzz.test.ts',
+    within: 'test/integration/cluster/storage/fuzz.test.ts',
   },
   {
     name: 'hole-is-passed-over',
@@ -67,7 +67,7 @@ export const storageMutants: readonly Mutant[] = [
     file: 'src/cluster/storage/log-loading.ts',
     search: 'if (!record.sameBytes(prevHash, places.hash(index - 1)))',
     replace: 'if (prevHash.length === 0)',
-    within: 'test/cluster/storage/level-log-store.test.ts',
+    within: 'test/integration/cluster/storage/level-log-store.test.ts',
   },
   {
     name: 'quarantine-forgets-the-term',
@@ -109,7 +109,7 @@ export const storageMutants: readonly Mutant[] = [
     file: 'src/cluster/storage/snapshot-file-store.ts',
     search: "if (checksum !== head.checksum) return damaged('its checksum does not match')",
     replace: '',
-    within: 'test/cluster/storage/snapshot-store.test.ts',
+    within: 'test/integration/cluster/storage/snapshot-store.test.ts',
   },
   {
     name: 'recovering-node-votes',

@@ -1,7 +1,7 @@
 import type { Mutant } from './mutant.ts'
 
 const packages = 'src/features/servers/packages'
-const writtenFiles = (name: string): string => `test/features/servers/packages/written-files.test.ts#${name}`
+const writtenFiles = (name: string): string => `test/integration/features/servers/packages/written-files.test.ts#${name}`
 
 /** Each lets a server's data vanish without a warning. */
 export const volumeMutants: readonly Mutant[] = [
@@ -51,6 +51,6 @@ export const volumeMutants: readonly Mutant[] = [
     file: 'src/features/cluster/backup/snapshot-file.ts',
     search: 'essentialKeys.length > 0 &&',
     replace: 'essentialKeys.length < 0 &&',
-    within: 'test/cli/snapshot.test.ts#lacks the files of a volume',
+    within: 'test/integration/cli/snapshot.test.ts#lacks the files of a volume',
   },
 ]

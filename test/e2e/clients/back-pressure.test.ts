@@ -3,8 +3,8 @@ import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import type { LocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { eventsOf, openSession, OpenStream, toolCall } from '../../mcp/gateway/gateway-under-test.ts'
 import type { RawSession } from '../../mcp/gateway/gateway-under-test.ts'
-import { floodEvents, serveFlood } from '../../mcp/upstream/flood-server.ts'
-import type { Flood } from '../../mcp/upstream/flood-server.ts'
+import { floodEvents, serveFlood } from '../../integration/mcp/upstream/flood-server.ts'
+import type { Flood } from '../../integration/mcp/upstream/flood-server.ts'
 import { waitFor } from '../../wait.ts'
 
 // A server over HTTP that only n2 reaches, and clients of both nodes.

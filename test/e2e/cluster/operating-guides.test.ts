@@ -1,6 +1,6 @@
 /**
  * Follows the guides for the most common operating tasks on one cluster, and checks the output that they show. The
- * nodes run in the foreground, so this file does what systemd would. test/deploy/hosts has real services.
+ * nodes run in the foreground, so this file does what systemd would. test/hosts has real services.
  */
 import { afterAll, beforeAll, expect, it, vi } from 'vitest'
 import { expectShown, guideSteps, type GuideStep } from '../../guide-output.ts'

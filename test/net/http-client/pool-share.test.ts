@@ -3,8 +3,8 @@ import type { LookupFunction } from 'node:net'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { PoolShare, type PoolKey } from '../../../src/net/http-client/pool-share.ts'
 import { StatusProbe } from '../../../src/net/http-client/status-probe.ts'
-import { openLink } from '../../mcp/upstream/link-under-test.ts'
-import { answerInitialize, answerResult, listen, readMessage } from '../../mcp/upstream/raw-http-server.ts'
+import { openLink } from '../../integration/mcp/upstream/link-under-test.ts'
+import { answerInitialize, answerResult, listen, readMessage } from '../../integration/mcp/upstream/raw-http-server.ts'
 import { waitFor } from '../../wait.ts'
 
 /** A server that holds every request for `/hold`. */

@@ -3,7 +3,7 @@ import type { KeyChange, MemberView } from '../../../../src/cluster/gossip/effec
 import { NamingDifferences } from '../../../../src/features/cluster/node-reports/naming-differences.ts'
 import type { NodeId } from '../../../../src/model/ids.ts'
 import type { Naming } from '../../../../src/model/server/naming.ts'
-import { recordedLog } from '../../../mcp/upstream/upstreams-under-test.ts'
+import { recordedLog } from '../../../integration/mcp/upstream/upstreams-under-test.ts'
 
 function start(ours: Naming) {
   const said = new Map<string, Map<string, string>>()

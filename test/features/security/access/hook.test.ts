@@ -2,7 +2,7 @@ import { expect, it, onTestFinished, vi } from 'vitest'
 import { askHook } from '../../../../src/features/security/access/hook.ts'
 import { defineServer } from '../../../../src/index.ts'
 import { realClock } from '../../../../src/std/clock.ts'
-import { recordedLog } from '../../../mcp/upstream/upstreams-under-test.ts'
+import { recordedLog } from '../../../integration/mcp/upstream/upstreams-under-test.ts'
 import { Authenticator } from '../../../../src/features/security/access/authenticator.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
 

@@ -15,7 +15,7 @@ import { operationTools } from '../../../../src/mcp/upstream/api/operation-tools
 import { RequestRules } from '../../../../src/mcp/upstream/api/request-rules.ts'
 import { joinPairs } from '../../../../src/mcp/upstream/api/values.ts'
 import { bySuite } from '../../../suite.ts'
-import { tableOf } from '../../../mcp/upstream/api/api-under-test.ts'
+import { tableOf } from '../../../integration/mcp/upstream/api/api-under-test.ts'
 
 const urlEncoded = 'application/x-www-form-urlencoded'
 const typed = (type, text) => ({ headers: { 'content-type': type }, text })

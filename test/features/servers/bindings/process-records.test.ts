@@ -5,7 +5,7 @@ import { OperatingError } from '../../../../src/model/operating-error.ts'
 import { Random } from '../../../../src/std/random.ts'
 import { countingClock } from '../../../counting-clock.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
-import { recordedLog } from '../../../mcp/upstream/upstreams-under-test.ts'
+import { recordedLog } from '../../../integration/mcp/upstream/upstreams-under-test.ts'
 import { waitFor } from '../../../wait.ts'
 
 /**

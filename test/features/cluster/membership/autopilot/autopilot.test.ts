@@ -15,8 +15,8 @@ import { silentLog } from '../../../../../src/std/log/log.ts'
 import { Random } from '../../../../../src/std/random.ts'
 import type { NodeId } from '../../../../../src/model/ids.ts'
 import { OperatingError } from '../../../../../src/model/operating-error.ts'
-import { changed, clusterOf, observationOf, options } from '../../../../cluster/autopilot/lab.ts'
-import type { Cluster } from '../../../../cluster/autopilot/lab.ts'
+import { changed, clusterOf, observationOf, options } from '../../../../integration/cluster/autopilot/lab.ts'
+import type { Cluster } from '../../../../integration/cluster/autopilot/lab.ts'
 
 /** A clock that advances only on request. */
 class ManualClock implements Clock {
