@@ -1,91 +1,101 @@
 import { availableParallelism } from 'node:os'
-import { defineConfig } from 'vitest/config'
+import { defineConfig, type TestProjectInlineConfiguration, type TestUserConfig } from 'vitest/config'
 import { bundledCluster, measuredBundle, shortRunFlags, simulatorFlags } from './scripts/lib/bundle-simulator.ts'
-import { filesOf, isAt, isOnNodes, sourceOf, suiteOf, tags } from './test/tiers.ts'
+import { scaled } from './test/scale.ts'
+import { filesOf, sourceOf, suites, type Suite } from './test/suites.ts'
 
-/** `--mode` selects a suite of `test/tiers.ts`. Without it, any file can be named on the command line. */
-function filesIn(mode: string): string[] {
-  const quick = filesOf(['quick'])
-  switch (mode) {
-    case 'quick':
-      return quick
-    case 'unit':
-      return quick.filter((file) => !isOnNodes(file))
-    case 'integration':
-      return [...filesOf(['integration']), ...quick.filter((file) => /\bbyTier\(/.test(sourceOf(file)))]
-    case 'in-process':
-      return filesOf(['quick', 'integration']).filter((file) => !isOnNodes(file))
-    case 'e2e':
-      return filesOf(['e2e'])
-    default:
-      return filesOf(['quick', 'integration', 'e2e'])
-  }
-}
+type Project = TestProjectInlineConfiguration
 
-/**
- * Tests share their worker's modules, which saves most of a run's imports. A file gets its own worker if it replaces modules, measures
- * its process, or is an integration test outside the simulator: its sockets, threads and large buffers must not meet later files.
- */
-function needsOwnWorker(file: string): boolean {
-  const isSimulated = isAt(file, 'cluster-simulation') || sourceOf(file).includes('/workflow-cluster.ts')
-  return (
-    file.endsWith('.isolated.test.ts') ||
-    (suiteOf(file) === 'integration' && !isSimulated) ||
-    /\bvi\.(?:mock|doMock|resetModules)\(|collectGarbage|--expose-gc|memoryUsage|getActiveResourcesInfo/.test(
-      sourceOf(file),
-    )
-  )
+/** Tests wait for sockets, timers and child processes for part of their time. */
+const maxWorkers = availableParallelism() + 1
+
+const common = {
+  // The default of one second is too short for a busy machine.
+  expect: { poll: { timeout: 30_000 } },
+  setupFiles: ['test/environment.ts'],
+  testTimeout: scaled(300_000),
+  hookTimeout: 300_000,
 }
 
 const plugins = [bundledCluster()]
-/** The default of one second is too short for a busy machine. */
-const expect = { poll: { timeout: 30_000 } }
-const common = { tags, expect, setupFiles: ['test/environment.ts'], testTimeout: 300_000, hookTimeout: 300_000 }
 
-export default defineConfig(({ mode }) => {
-  const files = filesIn(mode)
-  const inProcess = files.filter((file) => !isOnNodes(file))
-  // Node.js must load the bundle as it is, or V8's offsets would not fit its source map.
-  const server = { deps: { external: [measuredBundle] } }
-  // A cached test file would skip the plugin that builds the simulator, and so run an old bundle.
-  const options = { ...common, server, fsModuleCache: false, setupFiles: [...common.setupFiles, 'test/setup.ts'] }
-  return {
-    test: {
-      tags,
-      // Tests wait for sockets, timers and child processes for part of their time.
-      maxWorkers: availableParallelism() + 1,
-      coverage: {
-        provider: 'custom',
-        customProviderModule: 'scripts/lib/coverage/module.ts',
-        include: ['src/**/*.ts'],
-        exclude: ['src/dashboard/**'],
-        reporter: ['text-summary', 'json', 'html'],
-        reportOnFailure: true,
-      },
-      projects: [
-        { plugins, test: { ...options, name: 'isolated', include: inProcess.filter(needsOwnWorker) } },
-        {
-          plugins,
-          test: {
-            ...options,
-            name: 'shared',
-            include: inProcess.filter((file) => !needsOwnWorker(file)),
-            isolate: false,
-            execArgv: simulatorFlags,
-          },
-        },
-        // Real nodes hold elections in real time, so they run after the other tests.
-        {
-          test: {
-            ...common,
-            name: 'nodes',
-            include: files.filter(isOnNodes),
-            maxWorkers: 2,
-            execArgv: shortRunFlags,
-            sequence: { groupOrder: 1 },
-          },
-        },
-      ],
-    },
+/** Tests share their worker's modules unless they are isolated, which saves most of a run's imports. */
+function inProcess(name: string, include: string[], { isolate }: { isolate: boolean }): Project {
+  const test = {
+    ...common,
+    name,
+    include,
+    isolate,
+    execArgv: isolate ? [] : simulatorFlags,
+    setupFiles: [...common.setupFiles, 'test/setup.ts'],
+    // Node.js must load the bundle as it is, or V8's offsets would not fit its source map.
+    server: { deps: { external: [measuredBundle] } },
+    // A cached test file would skip the plugin that builds the simulator, and so run an old bundle.
+    fsModuleCache: false,
   }
+  return { plugins, test }
+}
+
+/** A file gets a worker of its own if it replaces modules or measures its process. */
+function mostlyShared(suite: Suite): Project[] {
+  const { own = [], shared = [] } = Object.groupBy(filesOf(suite), (file) =>
+    file.endsWith('.isolated.test.ts') ||
+    /\bvi\.(?:mock|doMock|resetModules)\(|collectGarbage|--expose-gc|memoryUsage|getActiveResourcesInfo/.test(
+      sourceOf(file),
+    )
+      ? 'own'
+      : 'shared',
+  )
+  return [inProcess(suite, shared, { isolate: false }), inProcess(`${suite}-isolated`, own, { isolate: true })]
+}
+
+/** Real nodes hold elections in real time, so these suites run after the others, and one at a time. */
+function onNodes(suite: Suite, options: TestUserConfig = {}): Project {
+  const sequence = { groupOrder: suites.indexOf(suite) }
+  return { test: { ...common, name: suite, include: filesOf(suite), execArgv: shortRunFlags, sequence, ...options } }
+}
+
+/** These change their machine's network, so they exist only in the namespace that their `run.sh` makes. */
+const inOwnNetwork = (): Project[] => [
+  // Each file that starts pods makes the same bridge.
+  onNodes('deploy', { maxWorkers: 1, testTimeout: 600_000 }),
+  onNodes('hosts', {
+    maxWorkers: 1,
+    globalSetup: ['test/hosts/mirror.ts'],
+    expect: { poll: { timeout: 120_000, interval: 1000 } },
+    testTimeout: 1_200_000,
+    hookTimeout: 1_200_000,
+  }),
+  onNodes('published', { maxWorkers: 1, setupFiles: [], testTimeout: 600_000 }),
+  onNodes('interop', { maxWorkers: 1, setupFiles: [], testTimeout: 1_800_000, expect: { poll: { timeout: 300_000 } } }),
+]
+
+export default defineConfig({
+  test: {
+    maxWorkers,
+    reporters: ['default', './scripts/lib/slowest-reporter.ts'],
+    coverage: {
+      provider: 'custom',
+      customProviderModule: 'scripts/lib/coverage/module.ts',
+      include: ['src/**/*.ts'],
+      exclude: ['src/dashboard/**'],
+      reporter: ['text-summary', 'json', 'html'],
+      reportOnFailure: true,
+    },
+    projects: [
+      ...mostlyShared('unit'),
+      ...mostlyShared('cluster-simulation'),
+      inProcess('consensus-simulation', filesOf('consensus-simulation'), { isolate: true }),
+      // Their sockets, threads and large buffers must not meet later files.
+      inProcess('integration', filesOf('integration'), { isolate: true }),
+      onNodes('smoke'),
+      onNodes('e2e'),
+      onNodes('browser', { maxWorkers: 2, expect: { poll: { timeout: 30_000, interval: 200 } } }),
+      onNodes('sandbox', { maxWorkers: 2 }),
+      onNodes('faults', { maxWorkers: 2 }),
+      onNodes('upgrades', { maxWorkers: 2 }),
+      onNodes('programs', { maxWorkers: 2 }),
+      ...(process.env['QUORATE_OWN_NETWORK'] === '1' ? inOwnNetwork() : []),
+    ],
+  },
 })

@@ -1,4 +1,4 @@
-/** Prints the slowest files and the failures of the Vitest JSON reports in a folder, then "N passed, M failed". Plain JavaScript, because the install may have failed. */
+/** Prints the failures of the Vitest JSON reports in a folder, then "N passed, M failed". Plain JavaScript, because the install may have failed. */
 import { readFileSync, readdirSync } from 'node:fs'
 import path from 'node:path'
 import { stripVTControlCharacters } from 'node:util'
@@ -7,12 +7,6 @@ const [folder, status] = process.argv.slice(2)
 const textsOf = (extension) =>
   readdirSync(folder).flatMap((name) => (name.endsWith(extension) ? readFileSync(path.join(folder, name), 'utf8') : []))
 const files = textsOf('.json').flatMap((text) => JSON.parse(text).testResults)
-const slowest = files
-  .map(({ name, startTime, endTime }) => ({ name: path.relative('.', name), seconds: (endTime - startTime) / 1000 }))
-  .sort((a, b) => b.seconds - a.seconds)
-  .slice(0, 15)
-console.log('Slowest test files:')
-for (const { name, seconds } of slowest) console.log(`${seconds.toFixed(0).padStart(5)} s  ${name}`)
 
 // Vitest's report has this placeholder for the message of a timeout.
 const readable = (text) => text.replace('STACK_TRACE_ERROR', 'timed out')

@@ -20,7 +20,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [quick, check, integration, e2e, browser, sandbox, deploy]
+        part: [quick, check, simulation, integration, e2e, browser, sandbox]
     steps:
       - uses: actions/checkout@v4
         with:
@@ -33,9 +33,6 @@ jobs:
           cache: npm
       # Ubuntu 24.04 denies user namespaces to bubblewrap and Chromium by default.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      # Helm, Traefik and Python FastMCP come from conda-forge.
-      - if: matrix.part == 'browser' || matrix.part == 'deploy'
-        uses: mamba-org/setup-micromamba@v2
       - run: bash .ci/run ${{ matrix.part }}
 
   macos:

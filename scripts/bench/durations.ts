@@ -26,7 +26,7 @@ const { status } = spawnSync(
   ['node_modules/vitest/vitest.mjs', 'run', '--no-file-parallelism', ...files],
   {
     cwd: repositoryRoot,
-    env: { ...process.env, QUORATE_SOAK: '1', QUORATE_DURATIONS_FILE: output },
+    env: { ...process.env, QUORATE_DURATIONS_FILE: output },
     stdio: ['ignore', process.stderr, process.stderr],
   },
 )

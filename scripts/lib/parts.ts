@@ -7,19 +7,13 @@ export type Part = {
   readonly name: string
   readonly command: readonly string[]
   readonly env?: Readonly<Record<string, string>>
-  /** Whether it is reported as not run, and not as failed, if this machine lacks what it needs. */
-  readonly isOptional?: boolean
 }
 
-/** With this code, a part says that the machine cannot run it. Automake uses the same. */
-const unsupportedExitCode = 77
-
 /**
- * Builds, runs the parts that `wanted` names or else all of them, and returns the exit code. `seeds` also names
- * `seeds-1`, `seeds-2` and so on, and `--list` prints the names. A failed part does not stop the others. No part starts
- * after `minutesMax`.
+ * Builds, runs the parts that `wanted` names or else all of them, and returns the exit code. `ci` also names `ci-1`,
+ * `ci-2` and so on, and `--list` prints the names. A failed part does not stop the others.
  */
-export function runParts(parts: readonly Part[], wanted: readonly string[], minutesMax = Infinity): number {
+export function runParts(parts: readonly Part[], wanted: readonly string[]): number {
   const names = parts.map(({ name }) => name)
   if (wanted.includes('--list')) {
     console.log(names.join('\n'))
@@ -33,11 +27,9 @@ export function runParts(parts: readonly Part[], wanted: readonly string[], minu
   if (run({ name: 'build', command: ['npm', 'run', '--silent', 'build'] }) === 'failed') return 1
 
   const chosen = parts.filter(({ name }) => wanted.length === 0 || wanted.some((word) => isNamed(name, word)))
-  const until = performance.now() + minutesMax * 60_000
   const rows: string[][] = []
   for (const part of chosen) {
     const started = performance.now()
-    if (started > until) break
     const result = run(part)
     rows.push([part.name, ((performance.now() - started) / 60_000).toFixed(1), result])
   }
@@ -49,7 +41,7 @@ function isNamed(name: string, word: string): boolean {
   return name === word || name.startsWith(`${word}-`)
 }
 
-function run({ name, command: [program = '', ...args], env, isOptional }: Part): 'passed' | 'failed' | 'not run' {
+function run({ name, command: [program = '', ...args], env }: Part): 'passed' | 'failed' {
   console.log(`Running ${name}`)
   const { status, error } = spawnSync(program, args, {
     cwd: repositoryRoot,
@@ -57,6 +49,5 @@ function run({ name, command: [program = '', ...args], env, isOptional }: Part):
     stdio: 'inherit',
   })
   if (error !== undefined) console.error(error.message)
-  if (status === unsupportedExitCode && isOptional === true) return 'not run'
   return status === 0 ? 'passed' : 'failed'
 }

@@ -67,7 +67,7 @@ describe('access', () => {
 })
 
 describe('what clients see', () => {
-  it('reads a resource and a template, and renders a prompt', { tags: ['soak'] }, async () => {
+  it('reads a resource and a template, and renders a prompt', async () => {
     const page = await visit('resources?q=architecture')
     await page.locator('tbody a').first().click()
     await expectText(card(page, 'Contents'), '# Everything Server')
@@ -90,7 +90,7 @@ describe('what clients see', () => {
     await expectAccessible(page, 'prompt')
   })
 
-  it('starts an array argument with a skeleton that only needs its values', { tags: ['soak'] }, async () => {
+  it('starts an array argument with a skeleton that only needs its values', async () => {
     const page = await visit('tools/memory__create_entities')
     const entities = page.getByLabel('entities', { exact: true })
     expect(JSON.parse(await entities.inputValue())).toEqual([{ name: '', entityType: '', observations: [''] }])
@@ -100,7 +100,7 @@ describe('what clients see', () => {
     await expectAccessible(page, 'skeleton')
   })
 
-  it('ends a session', { tags: ['soak'] }, async () => {
+  it('ends a session', async () => {
     const client = new Client({ name: 'desk-agent', version: '2.0' })
     const requestInit = { headers: { authorization: `Bearer ${keyOf('operator')}` } }
     await client.connect(new StreamableHTTPClientTransport(new URL(`${url}/mcp`), { requestInit }))
@@ -112,34 +112,30 @@ describe('what clients see', () => {
     await expect(client.listTools()).rejects.toThrow(/session/i)
   })
 
-  it(
-    'adds, edits and deletes a value, keeps its digits, and notices a concurrent change',
-    { tags: ['soak'] },
-    async () => {
-      const [key, value] = ['team/ü?#%', '{"id":9007199254740993,"rate":0.1234567890123456789,"on":true}']
-      const route = `kv/${encodeURIComponent(key)}`
-      const stored = async () => (await as(keyOf('admin'), route)).text()
-      const page = await visit('kv', 'operator')
-      const dialog = page.getByRole('dialog')
-      await button(page, 'Add entry').click()
-      await dialog.getByLabel('Key').fill(key)
-      await dialog.getByLabel('Value').fill(value)
-      await button(dialog, 'Save').click()
-      await button(row(page, key), 'Edit').click()
-      await dialog.getByLabel('Value').fill((await dialog.getByLabel('Value').inputValue()).replace('true', 'false'))
-      await api(route, 'PUT', 'theirs')
-      await button(dialog, 'Save').click()
-      await expectText(dialog, /Current value "theirs".*nothing was saved/)
-      await expectAccessible(page, 'kv-conflict')
-      expect(await stored()).toContain('theirs')
-      await button(dialog, 'Overwrite').click()
-      await expect.poll(stored).toContain(value.replace('true', 'false'))
-      await expectText(page.locator('tbody'), '"on":false')
-      await expectAccessible(page, 'kv')
-      await act(row(page, key), 'Delete')
-      await expect.poll(stored).toContain('not-found')
-    },
-  )
+  it('adds, edits and deletes a value, keeps its digits, and notices a concurrent change', async () => {
+    const [key, value] = ['team/ü?#%', '{"id":9007199254740993,"rate":0.1234567890123456789,"on":true}']
+    const route = `kv/${encodeURIComponent(key)}`
+    const stored = async () => (await as(keyOf('admin'), route)).text()
+    const page = await visit('kv', 'operator')
+    const dialog = page.getByRole('dialog')
+    await button(page, 'Add entry').click()
+    await dialog.getByLabel('Key').fill(key)
+    await dialog.getByLabel('Value').fill(value)
+    await button(dialog, 'Save').click()
+    await button(row(page, key), 'Edit').click()
+    await dialog.getByLabel('Value').fill((await dialog.getByLabel('Value').inputValue()).replace('true', 'false'))
+    await api(route, 'PUT', 'theirs')
+    await button(dialog, 'Save').click()
+    await expectText(dialog, /Current value "theirs".*nothing was saved/)
+    await expectAccessible(page, 'kv-conflict')
+    expect(await stored()).toContain('theirs')
+    await button(dialog, 'Overwrite').click()
+    await expect.poll(stored).toContain(value.replace('true', 'false'))
+    await expectText(page.locator('tbody'), '"on":false')
+    await expectAccessible(page, 'kv')
+    await act(row(page, key), 'Delete')
+    await expect.poll(stored).toContain('not-found')
+  })
 })
 
 describe('nodes', () => {
@@ -166,7 +162,7 @@ describe('nodes', () => {
     }
   })
 
-  it('downloads a backup that is whole', { tags: ['soak'] }, async () => {
+  it('downloads a backup that is whole', async () => {
     const page = await visit('nodes')
     const [download] = await Promise.all([page.waitForEvent('download'), act(page, 'Download backup')])
     expect(download.suggestedFilename()).toMatch(/^quorate-.*\.snapshot$/)
@@ -174,7 +170,7 @@ describe('nodes', () => {
     expect(String(facts)).toContain((await api('raft')).clusterId)
   })
 
-  it('transfers leadership from a page that a follower serves', { tags: ['soak'] }, async () => {
+  it('transfers leadership from a page that a follower serves', async () => {
     await api('raft/transfer', 'POST', { to: 'n2', forward: true })
     const page = await visit('nodes/n3', 'operator')
     await act(page, 'Transfer leadership')
@@ -182,7 +178,7 @@ describe('nodes', () => {
     await api('raft/transfer', 'POST', { to: 'n1', forward: true })
   })
 
-  it('removes a dead node and a running one', { tags: ['soak'] }, async () => {
+  it('removes a dead node and a running one', async () => {
     await cluster.node('n3').kill('SIGKILL')
     const page = await visit('nodes/n3')
     await expectText(page.locator('.page-header'), 'down')

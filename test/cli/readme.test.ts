@@ -15,7 +15,7 @@ const pages = pagesIn(repositoryRoot)
 
 /** A test may be named without its suffix, as on the command line of vitest. */
 function exists(file: string) {
-  return ['', '.test.ts', '.soak.test.ts'].some((suffix) => existsSync(resolve(file + suffix)))
+  return ['', '.test.ts'].some((suffix) => existsSync(resolve(file + suffix)))
 }
 
 describe.each(pages)('%s', (page) => {

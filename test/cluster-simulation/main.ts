@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs'
 import { allExemptions } from './checks/exemptions.ts'
 import { questionOf, whyReleaseIsBlocked } from './checks/verdict.ts'
-import { coverageTable, hasAll, uncovered } from './coverage.ts'
+import { coverageTable, hasAll, uncovered, unmet } from './coverage.ts'
 import { drawPlan, type Plan } from './plan.ts'
 import { play } from './play.ts'
 import { shrink } from './shrink.ts'
@@ -83,7 +83,7 @@ async function playMany(options): Promise<boolean> {
   }
   if (options.json) console.log(JSON.stringify({ played, failed, hashes, pairs: [...seedsByPair.keys()] }))
   if (!options['safety-and-status']) return failed.length === 0
-  const reason = whyReleaseIsBlocked(played, failed)
+  const reason = whyReleaseIsBlocked(played, failed, unmet([...seedsByPair.keys()]))
   if (reason !== null) console.error(`error: ${reason}`)
   return reason === null
 }

@@ -9,7 +9,7 @@ const seeds = 120
 describe('simulated clusters with joining nodes and autopilot', () => {
   it(
     'keep every invariant, and end with the target number of voters',
-    { tags: ['soak'], timeout: 60_000 + 4_000 * seeds },
+    { timeout: 60_000 + 4_000 * seeds },
     async () => {
       const total = new Map<string, number>()
       for (let seed = 1; seed <= seeds; seed += 1) {

@@ -5,13 +5,12 @@ import { drawPlan } from './plan.ts'
 import type { Plan } from './plan.ts'
 import { simulate } from './simulation.ts'
 import type { Outcome } from './simulation.ts'
-import { bySuite } from '../suite.ts'
+import { scaled } from '../scale.ts'
 
 // `npm run simulate` plays more seeds. To look into one that failed, pass it --seed 17, and then --shrink 17.
-const fixedSeeds = bySuite(30, 200)
+const fixedSeeds = scaled(30)
 /** The plans of the first fifty seeds happen to have few disk faults. */
 const firstSeed = 51
-const freshMs = 20_000
 
 async function play(seed: number): Promise<Outcome> {
   const outcome = await simulate(drawPlan(seed))
@@ -45,16 +44,6 @@ describe('simulated clusters', () => {
     },
     300_000 + 5000 * fixedSeeds,
   )
-
-  it('keep every invariant on fresh seeds', { tags: ['soak'], timeout: 60_000 + 2 * freshMs }, async () => {
-    const first = 1_000_000 + (Date.now() % 1_000_000_000)
-    const untilMs = performance.now() + freshMs
-    let seed = first
-    for (; performance.now() < untilMs; seed += 1) await play(seed)
-    expect(seed).toBeGreaterThan(first)
-    console.log(`played fresh seeds ${first} to ${seed - 1}`)
-    expect(seed).toBeGreaterThan(first)
-  })
 
   it('behave identically when a seed is replayed', async () => {
     for (const seed of [3, 7, 11, 19, 23]) {

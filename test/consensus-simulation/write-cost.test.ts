@@ -70,11 +70,6 @@ describe('a write', () => {
     expect(fsyncs).toBeLessThan(0.08)
   })
 
-  it('is forwarded in a frame of its own before feature level 4', async () => {
-    const { frames } = await costOf({ clients: 64, ms: 300 }, { featureLevel: 3 })
-    expect(frames).toBeGreaterThan(0.6)
-  })
-
   it('that is alone takes one round, and waits for no timer', async () => {
     const { entries, frames, fsyncs, latencyMs } = await costOf({ clients: 1, ms: 1000 })
     expect(entries).toBe(1)

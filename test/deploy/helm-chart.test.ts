@@ -1,4 +1,4 @@
-/** What the chart renders. pods.soak.test.ts runs it. */
+/** What the chart renders. pods.test.ts runs it. */
 import { readFileSync } from 'node:fs'
 import { expect, it } from 'vitest'
 import { parse } from 'yaml'

@@ -11,7 +11,6 @@ import { Agent, fetch } from 'undici'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { parse } from 'yaml'
 import { fixture, textOf } from '../e2e/mcp-client.ts'
-import { bySuite } from '../suite.ts'
 import { waitFor } from '../wait.ts'
 import { ip } from './kube/network.ts'
 
@@ -154,7 +153,7 @@ describe.each(['nginx', 'traefik'])('%s', (name) => {
     await client.listTools()
     const events = (await send('GET /v1/events')).body.pipeThrough(new TextDecoderStream()).getReader()
     // At full size, this outlasts the 60 s after which both proxies give up by default.
-    const silent = { name: 'slow__count', arguments: { steps: 1, delayMs: bySuite(100, 55_000) } }
+    const silent = { name: 'slow__count', arguments: { steps: 1, delayMs: 55_000 } }
     for (const _ of [1, 2]) expect(textOf(await client.callTool(silent))).toContain('counted to 1')
     expect(await statusOf('POST /v1/servers', { name, ...server('echo'), isolation: 'shared' })).toBe(201)
     await waitFor('list_changed', () => changes > 0)

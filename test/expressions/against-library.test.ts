@@ -5,7 +5,7 @@ import { expect, it } from 'vitest'
 import { CostBudget } from '../../src/expressions/budget.ts'
 import { compileExpression } from '../../src/expressions/expression.ts'
 import { toJson } from '../../src/expressions/value.ts'
-import { bySuite } from '../suite.ts'
+import { scaled } from '../scale.ts'
 
 const library = new Environment({
   unlistedVariablesAreDyn: true,
@@ -69,7 +69,7 @@ it.each(['V', 'B', 'O', 'I', 'S', 'L'])(
         }
         expect(actual).toEqual(expected)
       }),
-      { seed: 8, numRuns: bySuite(200, 20_000) },
+      { seed: 8, numRuns: scaled(200) },
     )
   },
 )

@@ -3,7 +3,7 @@ import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { CostBudget } from '../../src/expressions/budget.ts'
 import { readRows } from '../../src/expressions/functions/csv-rows.ts'
-import { bySuite } from '../suite.ts'
+import { scaled } from '../scale.ts'
 
 it('splits CSV as csv-parse does', async () => {
   const texts = fc.string({
@@ -24,6 +24,6 @@ it('splits CSV as csv-parse does', async () => {
       const rows = readRows(new CostBudget(), text, ',').map(({ cells }) => cells)
       expect(rows).toEqual(expected.filter((cells) => cells.join('').trim() !== ''))
     }),
-    { seed: 8, numRuns: bySuite(500, 20_000) },
+    { seed: 8, numRuns: scaled(500) },
   )
 })

@@ -13,7 +13,16 @@ import { repositoryRoot } from '../../scripts/lib/node-process.ts'
 import { waitFor } from '../wait.ts'
 import { apiKeysOf, keyOf } from '../e2e/security/principals.ts'
 import { joinThrough } from '../e2e/server-api.ts'
-import { cluster, env, hasSandbox, quorateWith, registry, scratch, token, usePackageCluster } from '../e2e/servers/package-bed.ts'
+import {
+  cluster,
+  env,
+  hasSandbox,
+  quorateWith,
+  registry,
+  scratch,
+  token,
+  usePackageCluster,
+} from '../e2e/servers/package-bed.ts'
 
 const users = Array.from({ length: Number(process.env.USERS ?? 100) }, (_, index) => `user${index}`)
 const apiKeys = apiKeysOf({ admin: 'admin', ...Object.fromEntries(users.map((user) => [user, 'client'])) })

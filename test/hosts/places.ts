@@ -3,7 +3,7 @@ import path from 'node:path'
 
 function given(name: string): string {
   const value = process.env[name]
-  if (value === undefined) throw new Error('run this file with "npm run test:soak -- hosts"')
+  if (value === undefined) throw new Error('run this file with "npm run release:check -- hosts"')
   return value
 }
 

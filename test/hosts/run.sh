@@ -5,7 +5,7 @@
 set -euo pipefail
 export PATH=$PATH:/usr/sbin
 
-cannot() { echo "The deployments cannot run on this machine: $1; see docs/internals/testing.md" >&2; exit 77; }
+cannot() { echo "The deployments cannot run on this machine: $1; see docs/internals/testing.md" >&2; exit 1; }
 [ "$(uname)" = Linux ] && [ "$(id -u)" = 0 ] || cannot 'they need Linux and root'
 for program in mmdebstrap systemd-nspawn dpkg-scanpackages micromamba python3 git ip nsenter openssl; do
   command -v "$program" >/dev/null || cannot "$program is not in PATH"
@@ -31,4 +31,4 @@ unshare "${namespaces[@]}" bash -ec '
   ip link add name hosts address 02:00:00:00:00:01 up type bridge
   ip address add 10.96.0.1/8 dev hosts
   # The shell stays as process 1, to reap orphans.
-  npx vitest run --config test/hosts/vitest.config.ts "$@" || exit' bash "$@"
+  npx vitest run --project hosts --reporter=verbose "$@" || exit' bash "$@"

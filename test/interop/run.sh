@@ -31,6 +31,7 @@ convert() {
 convert model HuggingFaceTB/SmolLM2-135M-Instruct
 convert chooser HuggingFaceTB/SmolLM2-360M-Instruct
 convert answerer ibm-granite/granite-4.0-350m
+export QUORATE_OWN_NETWORK=1
 namespaces=(--net)
 [ "$(id -u)" = 0 ] || namespaces+=(--user --map-root-user)
-exec unshare "${namespaces[@]}" sh -c 'ip link set lo up && exec npx vitest run --config test/interop/vitest.config.ts "$@"' sh "$@"
+exec unshare "${namespaces[@]}" sh -c 'ip link set lo up && exec npx vitest run --project interop "$@"' sh "$@"

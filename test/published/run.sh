@@ -40,6 +40,7 @@ export PUBLISHED_HOSTS=$(mktemp)
 trap 'rm -f "$PUBLISHED_HOSTS"' EXIT
 echo '127.0.0.1 localhost' >"$PUBLISHED_HOSTS"
 chmod 644 "$PUBLISHED_HOSTS"
+export QUORATE_OWN_NETWORK=1
 namespaces=(--net --mount)
 [ "$(id -u)" = 0 ] || namespaces+=(--user --map-root-user)
 unshare "${namespaces[@]}" sh -ec 'ip link set lo up; ip address add 10.77.0.1 dev lo
@@ -47,4 +48,4 @@ unshare "${namespaces[@]}" sh -ec 'ip link set lo up; ip address add 10.77.0.1 d
   if [ ! -e /opt/google/chrome ]; then
     mount -t tmpfs tmpfs /opt; mkdir -p /opt/google/chrome; ln -s "$(command -v chromium)" /opt/google/chrome/chrome
   fi
-  exec npx vitest run --config test/published/vitest.config.ts "$@"' sh "$@"
+  exec npx vitest run --project published "$@"' sh "$@"

@@ -5,12 +5,11 @@
 import { setImmediate } from 'node:timers/promises'
 import { expect, it } from 'vitest'
 import { acceptsCalls } from '../../src/model/server/replica.ts'
-import { bySuite } from '../suite.ts'
 import { simulatedCall } from './simulated-processes.ts'
 import { simulatedReplica } from './simulated-replica.ts'
 import { seedsOf } from '../seeds.ts'
 
-const seeds = seedsOf(bySuite(30, 2000), 0)
+const seeds = seedsOf(30, 0)
 
 it.each(seeds)('does what it publishes (seed %i)', async (seed) => {
   const t = simulatedReplica(seed)

@@ -88,7 +88,7 @@ it("gives a user's notes to a successor", async () => {
 it.for([
   ['a home', '--sandbox', `process.env.HOME + '/data'`],
   ['a shipped file in a whole copy', '--no-sandbox', `here + 'data'`],
-])('moves %s to a namesake, and on to a successor', { tags: ['soak'] }, async ([, flag, file]) => {
+])('moves %s to a namesake, and on to a successor', async ([, flag, file]) => {
   const add = () =>
     succeeds(
       'server',

@@ -10,7 +10,6 @@ import { send, sendUntil } from '../e2e/security/principals.ts'
 import { cluster, running } from '../e2e/servers/package-bed.ts'
 import { succeeds, useTeamCluster } from '../e2e/servers/user-volume-bed.ts'
 import { seedsOf } from '../seeds.ts'
-import { bySuite } from '../suite.ts'
 import { waitFor } from '../wait.ts'
 import { directoryWith } from './helpers.ts'
 
@@ -105,7 +104,7 @@ class Play {
   }
 }
 
-it.each(seedsOf(bySuite(4, 40)))('keeps files whole and acknowledged writes with seed %i', async (seed) => {
+it.each(seedsOf(4))('keeps files whole and acknowledged writes with seed %i', async (seed) => {
   const name = `saver${seed}`
   const play = new Play(name, new Random(seed))
   const habits = {

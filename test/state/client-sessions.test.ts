@@ -9,7 +9,7 @@ import { asJsonText } from '../../src/std/json/json-text.ts'
 import type { NodeId, ServerName, SessionId } from '../../src/model/ids.ts'
 import { clientSessionsMax, pinsMax, sessionsLengthMax, subscriptionsMax } from '../../src/model/session-limits.ts'
 import { anyLog, sessionIdOf } from './arbitrary.ts'
-import { bySuite } from '../suite.ts'
+import { scaled } from '../scale.ts'
 
 const [s1, s2, s3] = [sessionIdOf(1), sessionIdOf(2), sessionIdOf(3)]
 const [files, sql] = ['files', 'sql'] as [ServerName, ServerName]
@@ -372,7 +372,7 @@ describe('the sessions of a cluster', () => {
           expect(state.nextSessionEnd).toBe(ends.length === 0 ? null : Math.min(...ends))
         })
       }),
-      { numRuns: bySuite(125, 500) },
+      { numRuns: scaled(125) },
     )
   })
 })

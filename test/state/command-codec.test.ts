@@ -7,7 +7,7 @@ import { asJsonText, toJsonText } from '../../src/std/json/json-text.ts'
 import type { NodeId, ServerName } from '../../src/model/ids.ts'
 import { keyBytesMax, valueBytesMax } from '../../src/model/cluster/kv-limits.ts'
 import { anyEnvelope, sessionIdOf } from './arbitrary.ts'
-import { bySuite } from '../suite.ts'
+import { scaled } from '../scale.ts'
 
 /** The fields of a session-open command, with overrides. */
 function opening(given: Readonly<Record<string, unknown>>): unknown[] {
@@ -26,7 +26,7 @@ describe('the command codec', () => {
         expect(decodeCommand(encodeCommand(command))).toEqual(command)
       }),
       {
-        numRuns: bySuite(250, 1000),
+        numRuns: scaled(250),
       },
     )
   })
@@ -276,7 +276,7 @@ describe('the command codec', () => {
     const decode = (bytes: Uint8Array): void => {
       expect(typeof decodeCommand(bytes)).toBe('object')
     }
-    await fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), decode), { numRuns: bySuite(500, 2000) })
+    await fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), decode), { numRuns: scaled(500) })
     await fc.assert(
       fc.property(anyEnvelope, fc.nat(), fc.nat({ max: 255 }), (command, place, byte) => {
         const bytes = encodeCommand(command)
@@ -284,7 +284,7 @@ describe('the command codec', () => {
         bytes[place % bytes.length] = byte
         decode(bytes)
       }),
-      { numRuns: bySuite(500, 2000) },
+      { numRuns: scaled(500) },
     )
   })
 

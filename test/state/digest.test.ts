@@ -13,7 +13,7 @@ import { asJsonText } from '../../src/std/json/json-text.ts'
 import type { NodeId, ServerName } from '../../src/model/ids.ts'
 import { anyLog, sessionIdOf, stateAt } from './arbitrary.ts'
 import { noChange } from './no-change.ts'
-import { bySuite } from '../suite.ts'
+import { scaled } from '../scale.ts'
 
 const [n1, n2] = ['n1', 'n2'] as [NodeId, NodeId]
 const [d1, d2] = ['1111111111111111', '2222222222222222']
@@ -83,7 +83,7 @@ describe('the state digest', () => {
         again.restore(image)
         expect(again.digest()).toBe(state.digest())
       }),
-      { numRuns: bySuite(100, 400) },
+      { numRuns: scaled(100) },
     )
   })
 

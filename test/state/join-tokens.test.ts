@@ -12,7 +12,7 @@ import {
   joinTokensKnownMax,
   joinTokensMax,
 } from '../../src/model/cluster/join-token-limits.ts'
-import { bySuite } from '../suite.ts'
+import { scaled } from '../scale.ts'
 
 const [n1, n2, n3] = ['n1', 'n2', 'n3'] as [NodeId, NodeId, NodeId]
 const id = (n: number): string => n.toString(16).padStart(16, '0')
@@ -198,7 +198,7 @@ describe('a join token', () => {
         for (const token of state.tokens()) expect(new Set(token.usedBy)).toEqual(letIn.get(token.id))
         expect([state.tokens(), state.digest()]).toEqual([whole.tokens(), whole.digest()])
       }),
-      { numRuns: bySuite(75, 300) },
+      { numRuns: scaled(75) },
     )
   })
 })

@@ -8,7 +8,7 @@ import { asJsonText } from '../../src/std/json/json-text.ts'
 import { offer, replica, tools } from '../mcp/routing/replicas.ts'
 import { anyLog } from './arbitrary.ts'
 import { noChange } from './no-change.ts'
-import { bySuite } from '../suite.ts'
+import { scaled } from '../scale.ts'
 
 function bytesOf(image: StateImage): Uint8Array {
   return new Uint8Array(Buffer.concat([...encodeSnapshot(image)]))
@@ -67,7 +67,7 @@ describe('a state snapshot', () => {
         })
         expect(seen(after)).toEqual(seen(whole))
       }),
-      { numRuns: bySuite(100, 400) },
+      { numRuns: scaled(100) },
     )
   })
 
@@ -135,7 +135,7 @@ describe('a state snapshot', () => {
         changed[place % bytes.length] = byte
         expect(typeof decodeSnapshot(changed)).toBe('object')
       }),
-      { numRuns: bySuite(500, 2000) },
+      { numRuns: scaled(500) },
     )
     await fc.assert(fc.property(fc.uint8Array({ maxLength: 100 }), (random) => 'malformed' in decodeSnapshot(random)))
   })

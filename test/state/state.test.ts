@@ -13,7 +13,7 @@ import type { NodeId, ServerName } from '../../src/model/ids.ts'
 import type { Offer } from '../../src/model/server/offer.ts'
 import { anyLog } from './arbitrary.ts'
 import { noChange } from './no-change.ts'
-import { bySuite } from '../suite.ts'
+import { scaled } from '../scale.ts'
 
 type Fed = ClusterState & { feed(command: Command | null): CommandResult }
 
@@ -206,7 +206,7 @@ describe('the key-value store', () => {
         expect(listed.entries.map((entry) => entry.key)).toEqual(matching.slice(0, limit))
         expect(listed.next).toBe(matching.length > limit ? matching[limit - 1] : null)
       }),
-      { numRuns: bySuite(125, 500) },
+      { numRuns: scaled(125) },
     )
   })
 
@@ -228,7 +228,7 @@ describe('the key-value store', () => {
       fc.property(text, text, (a, b) => {
         expect(Math.sign(compareBytewise(a, b))).toBe(Buffer.compare(Buffer.from(a), Buffer.from(b)))
       }),
-      { numRuns: bySuite(500, 2000) },
+      { numRuns: scaled(500) },
     )
   })
 })
@@ -403,7 +403,7 @@ describe('the state', () => {
         expect(everything(decoded)).toEqual(everything(direct))
         expect(decoded.takeChange()).toEqual(direct.takeChange())
       }),
-      { numRuns: bySuite(75, 300) },
+      { numRuns: scaled(75) },
     )
   })
 

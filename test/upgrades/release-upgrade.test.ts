@@ -1,6 +1,6 @@
 /**
  * Three nodes of each release are killed during writes, while one of them lags. This build opens their directories, and
- * a backup from before the kill. mixed-releases.soak.test.ts upgrades the last release without a stop.
+ * a backup from before the kill. mixed-releases.test.ts upgrades the last release without a stop.
  */
 import { execFile } from 'node:child_process'
 import { readFile, rm } from 'node:fs/promises'

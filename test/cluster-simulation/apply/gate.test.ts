@@ -1,7 +1,7 @@
 /** Applies random versions of one set of files, and probes every way to every tool after each write. */
 import { expect, it } from 'vitest'
 import { modernRevision } from '../../../src/mcp/protocol/revisions.ts'
-import { bySuite } from '../../suite.ts'
+import { scaled } from '../../scale.ts'
 import { simulate, type Cluster } from '../world/cluster.ts'
 import { SeededRandom } from '../world/time.ts'
 import { apply } from './applying.ts'
@@ -66,14 +66,14 @@ async function allowed(cluster: Cluster, key: string): Promise<string[]> {
   return found
 }
 
-it('lets nobody in for a moment who is refused before and after', { timeout: bySuite(1, 4) * 300_000 }, () =>
+it('lets nobody in for a moment who is refused before and after', () =>
   simulate({ nodes: 1, scripts, config: { mcp: { naming: 'always' } } }, async (cluster) => {
     const random = new SeededRandom(1)
     await apply(cluster, { auth: { roles: { r: {} } } })
     const { key } = await cluster.admin('POST /keys', { name: 'ada', roles: ['r'] })
     const seen = new Set<string>()
     let before: string[] = []
-    for (let round = 0; round < bySuite(40, 600); round += 1) {
+    for (let round = 0; round < scaled(40); round += 1) {
       const files = randomFiles(random)
       const between: string[] = []
       await apply(cluster, files, {
@@ -91,5 +91,4 @@ it('lets nobody in for a moment who is refused before and after', { timeout: byS
       for (const call of (before = after)) seen.add(call)
     }
     expect(seen.size).toBeGreaterThan(6)
-  }),
-)
+  }))

@@ -10,3 +10,8 @@ it('tolerates other failures, unless they end most seeds', () => {
   expect(whyReleaseIsBlocked(100, failed)).toBeNull()
   expect(whyReleaseIsBlocked(3, failed)).toBe('3 of 3 seeds ended early, so too little was checked')
 })
+
+it('blocks a release if many seeds have never used an option or an event', () => {
+  expect(whyReleaseIsBlocked(150, [], ['drain'])).toBe('no seed has used drain')
+  expect(whyReleaseIsBlocked(20, [], ['drain'])).toBeNull()
+})

@@ -1,7 +1,6 @@
 /** Disks fill up and are freed again. Work must leave such a node, and each verdict must match what clients get. */
 import { expect, it, vi } from 'vitest'
 import { seedsOf } from '../../seeds.ts'
-import { bySuite } from '../../suite.ts'
 import { verdictAgainstClient } from '../checks/health.ts'
 import { adminKey, leaderOf, simulate, type Cluster } from '../world/cluster.ts'
 import type { Machine } from '../world/machine.ts'
@@ -192,7 +191,7 @@ it('finishes the runs of a node whose disk has filled, and gives it no new ones'
     expect(runs.map(({ status }) => status)).toEqual(Array(24).fill('succeeded'))
   }))
 
-it.each(seedsOf(bySuite(4, 200)))('agrees with the clients whichever disks are full, with seed %i', (seed) =>
+it.each(seedsOf(4))('agrees with the clients whichever disks are full, with seed %i', (seed) =>
   simulate({ seed, nodes: [3, 5, 1, 3, 2][seed % 5], scripts }, async (cluster) => {
     const { random, time, machines } = cluster
     await addServer(cluster, 'kept', { volume: {} })

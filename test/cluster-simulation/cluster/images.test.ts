@@ -7,7 +7,6 @@
  */
 import { expect, it } from 'vitest'
 import { seedsOf } from '../../seeds.ts'
-import { byTier } from '../../suite.ts'
 import { adminKey, changeLeader, runningMachines, simulate } from '../world/cluster.ts'
 import { committedOn, cutPower, keysOn, verdictOf, verdictWhen } from './images.ts'
 import { allVote, imageOf, staysStopped, strangerAs, withoutRelays } from './retired-machines.ts'
@@ -234,7 +233,7 @@ async function expectOneHistory(site, isMild: boolean): Promise<void> {
   expect(site.acknowledged.filter((key) => !answers[0].includes(key))).toEqual([])
 }
 
-it.each(seedsOf(byTier(2, 6, 600)))('nodes never hold different data in silence, seed %i', (seed) => {
+it.each(seedsOf(6))('nodes never hold different data in silence, seed %i', (seed) => {
   const isMild = seed % 3 === 0
   const config = { ...withoutRelays, ...(seed % 4 < 2 && { consensus: { snapshotEntries: 100 } }) }
   return simulate({ seed, nodes: seed % 5 === 0 ? 5 : 3, config }, async (cluster) => {

@@ -6,7 +6,6 @@
  */
 import { expect, it } from 'vitest'
 import { seedsOf } from '../../seeds.ts'
-import { byTier } from '../../suite.ts'
 import { falseVerdicts, MachineRecord } from '../checks/health.ts'
 import { adminKey, leaderOf, onEveryRun, runningMachines, simulate } from '../world/cluster.ts'
 
@@ -160,4 +159,4 @@ function play(seed) {
   })
 }
 
-it.each(seedsOf(byTier(2, 7, 350)))('a cluster heals without a command, and loses nothing, seed %i', play)
+it.each(seedsOf(7))('a cluster heals without a command, and loses nothing, seed %i', play)

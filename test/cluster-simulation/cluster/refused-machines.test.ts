@@ -1,7 +1,6 @@
 /** A machine that is refused for good stays stopped under a supervisor, and no other does. */
 import { expect, it } from 'vitest'
 import { seedsOf } from '../../seeds.ts'
-import { byTier } from '../../suite.ts'
 import { adminKey, leaderOf, OperatingError, simulate } from '../world/cluster.ts'
 import {
   allVote,
@@ -192,31 +191,29 @@ it('a learner that has started once without its disk is taken back by the comman
     expect(learner.log.directory).toBe(directory)
   }))
 
-it.each(seedsOf(byTier(4, 6, 200)))(
-  'of an old and an empty directory that start together, one stays stopped, seed %i',
-  (seed) =>
-    play(
-      async (cluster) => {
-        const old = cluster.machine('n1')
-        await cluster.time.sleep(30_000)
-        await retire(cluster, old, 'remove')
-        cluster.machines.pop()
-        const empty = strangerAs(cluster, 'n1')
-        await cluster.admin('POST /raft/learners', { id: 'n1', promote: true })
-        const [first, second] = seed % 2 === 0 ? [old, empty] : [empty, old]
-        const ends = [supervise(cluster, first)]
-        await cluster.time.sleep(cluster.random.pick([0, 1, 5, 20, 50, 200]))
-        ends.push(supervise(cluster, second))
-        await cluster.time.sleep(60_000)
-        const winners = [old, empty].filter((machine) => !staysStopped(machine))
-        expect(winners.map(({ id }) => id)).toHaveLength(1)
-        cluster.machines.push(winners[0])
-        await allVote(cluster)
-        await expectHealthy(cluster)
-        await Promise.all(ends.map((end) => end()))
-      },
-      { seed, nodes: 5 },
-    ),
+it.each(seedsOf(6))('of an old and an empty directory that start together, one stays stopped, seed %i', (seed) =>
+  play(
+    async (cluster) => {
+      const old = cluster.machine('n1')
+      await cluster.time.sleep(30_000)
+      await retire(cluster, old, 'remove')
+      cluster.machines.pop()
+      const empty = strangerAs(cluster, 'n1')
+      await cluster.admin('POST /raft/learners', { id: 'n1', promote: true })
+      const [first, second] = seed % 2 === 0 ? [old, empty] : [empty, old]
+      const ends = [supervise(cluster, first)]
+      await cluster.time.sleep(cluster.random.pick([0, 1, 5, 20, 50, 200]))
+      ends.push(supervise(cluster, second))
+      await cluster.time.sleep(60_000)
+      const winners = [old, empty].filter((machine) => !staysStopped(machine))
+      expect(winners.map(({ id }) => id)).toHaveLength(1)
+      cluster.machines.push(winners[0])
+      await allVote(cluster)
+      await expectHealthy(cluster)
+      await Promise.all(ends.map((end) => end()))
+    },
+    { seed, nodes: 5 },
+  ),
 )
 
 it('a member starts again after peers took it for a duplicate of its previous process', () =>

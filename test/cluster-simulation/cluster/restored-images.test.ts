@@ -1,7 +1,6 @@
 /** A machine that goes back to an image lacks stored data that it once had, so another may hold the only copy. */
 import { expect, it } from 'vitest'
 import { seedsOf } from '../../seeds.ts'
-import { byTier } from '../../suite.ts'
 import { adminKey, simulate } from '../world/cluster.ts'
 import { allVote, imageOf, supervise } from './retired-machines.ts'
 
@@ -38,7 +37,7 @@ const ways = [(machine) => (machine.cutPower(), () => machine.start()), (machine
 const verdictOf = async (cluster, machine) =>
   (await cluster.send(adminKey, 'GET /status', undefined, { machine })).body.verdict
 
-it.each(seedsOf(byTier(2, 4, 120)))('survives a failure as soon as any verdict says so, seed %i', (seed) =>
+it.each(seedsOf(4))('survives a failure as soon as any verdict says so, seed %i', (seed) =>
   simulate({ seed, scripts }, async (cluster) => {
     const [n1] = cluster.machines
     const start = await leaveOneCopy(cluster, ways[seed % 2])

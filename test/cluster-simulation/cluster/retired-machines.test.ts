@@ -5,7 +5,6 @@
  */
 import { expect, it } from 'vitest'
 import { seedsOf } from '../../seeds.ts'
-import { byTier } from '../../suite.ts'
 import { adminKey, runningMachines, simulate } from '../world/cluster.ts'
 import { allVote, letRetiredStop, retire, retirements, withoutRelays } from './retired-machines.ts'
 
@@ -112,4 +111,4 @@ function play(seed) {
   })
 }
 
-it.each(seedsOf(byTier(1, 4, 300)))('no retired machine costs a write or a member its place, seed %i', play)
+it.each(seedsOf(4))('no retired machine costs a write or a member its place, seed %i', play)

@@ -60,51 +60,47 @@ describe.each([
       }
     }))
 
-  it.each([{ volume: true }, { volume: { per: 'principal' } }])(
-    'calls, updates and drains a server with %j',
-    { tags: ['soak'] },
-    (entry) =>
-      slowly(async ({ cluster, admin, until, serve }) => {
-        await serve(entry)
-        const save = async (text, machine?) => {
-          const call = (key) =>
-            cluster.send(
-              adminKey,
-              'POST /tools/s__save/call',
-              { arguments: { text } },
-              { machine, headers: { 'idempotency-key': key } },
-            )
-          const first = await call(text)
-          // A user is told once that their process is a new one.
-          const answer = first.body.error?.details?.stateLost ? await call(`${text}-again`) : first
-          expect(answer.text).toContain('saved')
-          return /saved on (n\d)/.exec(answer.text)[1]
-        }
-        await save('first')
-        await admin('PATCH /servers/s', { args: ['next'] })
-        expect(
-          await until('GET /servers/s', ({ rollout }) => !['none', 'running'].includes(rollout.status)),
-        ).toMatchObject({ version: 2 })
-        const id = await save('second')
-        await admin(`POST /nodes/${id}/drain`, {})
-        const isDrained = () => cluster.lines.some(({ event }) => event === 'node-drained')
-        await until('GET /servers/s', ({ isServing }) => isServing && isDrained())
-        expect(
-          await save(
-            'third',
-            cluster.machines.find((each) => each.id !== id),
-          ),
-        ).not.toBe(id)
-      }),
-  )
-
-  it('installs a package', { tags: ['soak'] }, () =>
-    slowly(async ({ serve }) => {
-      expect(await serve({ command: 'npx', args: ['notes'], package: true })).toMatchObject({ isServing: true })
+  it.each([{ volume: true }, { volume: { per: 'principal' } }])('calls, updates and drains a server with %j', (entry) =>
+    slowly(async ({ cluster, admin, until, serve }) => {
+      await serve(entry)
+      const save = async (text, machine?) => {
+        const call = (key) =>
+          cluster.send(
+            adminKey,
+            'POST /tools/s__save/call',
+            { arguments: { text } },
+            { machine, headers: { 'idempotency-key': key } },
+          )
+        const first = await call(text)
+        // A user is told once that their process is a new one.
+        const answer = first.body.error?.details?.stateLost ? await call(`${text}-again`) : first
+        expect(answer.text).toContain('saved')
+        return /saved on (n\d)/.exec(answer.text)[1]
+      }
+      await save('first')
+      await admin('PATCH /servers/s', { args: ['next'] })
+      expect(
+        await until('GET /servers/s', ({ rollout }) => !['none', 'running'].includes(rollout.status)),
+      ).toMatchObject({ version: 2 })
+      const id = await save('second')
+      await admin(`POST /nodes/${id}/drain`, {})
+      const isDrained = () => cluster.lines.some(({ event }) => event === 'node-drained')
+      await until('GET /servers/s', ({ isServing }) => isServing && isDrained())
+      expect(
+        await save(
+          'third',
+          cluster.machines.find((each) => each.id !== id),
+        ),
+      ).not.toBe(id)
     }),
   )
 
-  it('finishes a run whose owner dies, and takes in a new node', { tags: syncMs > 1000 ? [] : ['soak'] }, () =>
+  it('installs a package', () =>
+    slowly(async ({ serve }) => {
+      expect(await serve({ command: 'npx', args: ['notes'], package: true })).toMatchObject({ isServing: true })
+    }))
+
+  it('finishes a run whose owner dies, and takes in a new node', () =>
     slowly(async ({ cluster, admin, until }) => {
       await admin('PUT /workflows/w', { steps: { a: { sleepMs: 20_000 }, b: { value: 1, dependsOn: ['a'] } } })
       const { id } = await admin('POST /workflows/w/runs', {})
@@ -115,6 +111,5 @@ describe.each([
       const joiner = Object.assign(cluster.addMachine({}), { slowSyncMs: () => syncMs })
       await cluster.join(joiner)
       expect(await cluster.waitFor('the new node', () => cluster.isReady(joiner), 300_000)).toBe(true)
-    }),
-  )
+    }))
 })

@@ -1,6 +1,5 @@
 /** The sums of usage equal the calls that clients made, by whichever way, while nodes stop cleanly and start again. */
 import { expect, it } from 'vitest'
-import { bySuite } from '../../suite.ts'
 import { adminKey, simulate } from '../world/cluster.ts'
 import { seedsOf } from '../../seeds.ts'
 
@@ -89,7 +88,7 @@ function waysOf(cluster) {
   }
 }
 
-it.each(seedsOf(bySuite(1, 100)))('counts each call once, seed %i', (seed) =>
+it.each(seedsOf(1))('counts each call once, seed %i', (seed) =>
   simulate({ seed, config, scripts: { a: script() } }, async (cluster) => {
     const { random, time } = cluster
     const keys = await prepare(cluster, ['ann', 'bob'])

@@ -5,7 +5,6 @@
  */
 import { describe, expect, it } from 'vitest'
 import { seedsOf } from '../../seeds.ts'
-import { byTier } from '../../suite.ts'
 import { endings, hire } from './endings.ts'
 import { inOffice, waits } from './office.ts'
 import { oversteps } from './oversteps.ts'
@@ -23,7 +22,7 @@ it('serves a person who keeps their rights in every way, and after every wait', 
     expect(expected.filter((each) => !reached.has(each))).toEqual([])
   }))
 
-describe.each(seedsOf(byTier(1, 2, 40)))('seed %i', { timeout: 600_000 }, (seed) => {
+describe.each(seedsOf(2))('seed %i', { timeout: 600_000 }, (seed) => {
   it.each(Object.keys(oversteps))('lets nothing through by %s', (name) =>
     inOffice(seed, async (office) => {
       await oversteps[name](office, name)

@@ -5,7 +5,6 @@
 import { expect, it, vi } from 'vitest'
 import { unmetRequirements } from '../../../src/features/security/approvals/core/approval.ts'
 import { sha256Hex } from '../../../src/std/hash.ts'
-import { bySuite } from '../../suite.ts'
 import {
   adminKey,
   approvalsState,
@@ -17,11 +16,11 @@ import {
   runningMachines,
   simulate,
 } from '../world/cluster.ts'
-import { replayedSeeds, seedsOf } from '../../seeds.ts'
+import { areSeedsUsual, seedsOf } from '../../seeds.ts'
 
 vi.setConfig({ testTimeout: 600_000 })
 
-const seeds = seedsOf(bySuite(3, 500))
+const seeds = seedsOf(3)
 
 const policyOf = (name, action) => ({ name, tools: ['pay__*'], ...action })
 const approval = { timeoutMs: 30_000 }
@@ -300,7 +299,7 @@ it.each(seeds)(
     }),
 )
 
-it.skipIf(replayedSeeds)('has reached the cases that matter with those seeds', () => {
+it.runIf(areSeedsUsual)('has reached the cases that matter with those seeds', () => {
   const statuses = ['executed', 'expired', 'refused', 'rejected', 'unknown']
   const withdrawals = ['the client cancelled the call', "its caller's key or grant is no longer valid"]
   const others = ['ran under arguments', 'ran under result', 'a binding cancellation', 'an answer']

@@ -3,11 +3,10 @@
  * see a user's state, who could not before, and none leads its callers to other code. `TEST_SEED=N` replays a seed.
  */
 import { expect, it } from 'vitest'
-import { byTier } from '../../suite.ts'
 import { adminKey, simulate } from '../world/cluster.ts'
 import { seedsOf } from '../../seeds.ts'
 
-const seeds = seedsOf(byTier(1, 2, 200))
+const seeds = seedsOf(2)
 
 const keyOf = (name) => (name === 'admin' ? adminKey : `the-key-of-${name}-0123456789`)
 const rolesOf = { admin: 'admin', ops: 'operator', ada: 'client', guest: 'guest' }

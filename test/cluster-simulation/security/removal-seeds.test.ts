@@ -3,12 +3,11 @@
  * removal, nothing there uses the person's rights or accounts. `TEST_SEED=N` replays a seed.
  */
 import { expect, it } from 'vitest'
-import { byTier } from '../../suite.ts'
 import { adminKey, changeLeader, injectLosses, isolate, onEveryRun } from '../world/cluster.ts'
 import { note, play, tokenFor } from './company.ts'
 import { seedsOf } from '../../seeds.ts'
 
-const seeds = seedsOf(byTier(1, 2, 100))
+const seeds = seedsOf(2)
 /** A request that a node has already written still has to reach the server. */
 const transitMs = 20
 

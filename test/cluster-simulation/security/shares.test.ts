@@ -253,7 +253,7 @@ it('refuses the flood of one key with 503, serves another meanwhile, and says wh
     expect(await alerts()).toEqual([])
   }))
 
-it('keeps call slots for others while one key calls four servers that hang', { tags: ['soak'] }, () => {
+it('keeps call slots for others while one key calls four servers that hang', () => {
   const entry = { command: 'tools', isolation: 'shared' }
   const mcpServers = { s: entry, a: entry, b: entry, c: entry, d: entry }
   return withKeys({ config: { mcpServers } }, async ({ cluster }) => {
@@ -316,7 +316,7 @@ describe('a shared process', () => {
       { rules: { high_latency: { forMs: 0 } } },
     ))
 
-  it('starts all slow calls of one user, and keeps slots for another', { tags: ['soak'] }, () =>
+  it('starts all slow calls of one user, and keeps slots for another', () =>
     withSerial(async ({ cluster, call }) => {
       await call(modest, 'echo')
       const slow = []
@@ -329,6 +329,5 @@ describe('a shared process', () => {
       const ended = await Promise.all(slow)
       expect(ended.filter(({ status }) => status === 200)).toHaveLength(1100)
       expect(ended.filter(({ ms }) => ms < 23_000)).toHaveLength(922)
-    }),
-  )
+    }))
 })

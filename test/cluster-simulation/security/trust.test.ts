@@ -3,14 +3,13 @@
  * users of a server with secrets keep their own homes. `TEST_SEED=N` replays a seed.
  */
 import { expect, it, vi } from 'vitest'
-import { bySuite } from '../../suite.ts'
 import { adminKey, archiveOf, simulate } from '../world/cluster.ts'
 import { rewriteCommands } from '../world/inside.ts'
 import { seedsOf } from '../../seeds.ts'
 
 vi.setConfig({ testTimeout: 600_000 })
 
-const seeds = seedsOf(bySuite(1, 200))
+const seeds = seedsOf(1)
 
 const keyOf = (name) => (name === 'admin' ? adminKey : `the-key-of-${name}-0123456789`)
 const apiKeys = Object.entries({ admin: 'admin', ops: 'operator', ada: 'client', bob: 'client' }).map(

@@ -1,2 +1,2 @@
-/** How many seeds each tier plays, from seed 1. */
-export const seedCounts = { quick: 2, ci: 18, soak: 3000 }
+/** `npm test` plays the first seeds, and `.ci/run` continues up to seed `ci`. */
+export const seedCounts = { smoke: 2, ci: 18 }

@@ -10,9 +10,9 @@ it('gives every option and every event to a seed of .ci/run', () => {
   expect(unmet(plansUpTo(seedCounts.ci).flatMap(possiblePairsOf))).toEqual([])
 })
 
-it('gives every pair of an option and an event to a seed of the soak suite', () => {
+it('gives every pair of an option and an event to one of the first thousand seeds', () => {
   const pairs = new Set<string>()
-  for (const plan of plansUpTo(seedCounts.soak / 3)) for (const pair of possiblePairsOf(plan)) pairs.add(pair)
+  for (const plan of plansUpTo(1000)) for (const pair of possiblePairsOf(plan)) pairs.add(pair)
   expect(uncovered(pairs)).toEqual([])
 })
 

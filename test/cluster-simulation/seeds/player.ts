@@ -3,7 +3,6 @@ import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { expect, it } from 'vitest'
 import { bundleSimulator, simulatorArguments, simulatorEnvironment } from '../../../scripts/lib/bundle-simulator.ts'
-import { unmet } from '../coverage.ts'
 
 async function play(list: readonly number[]): Promise<{ failed: object[]; hashes: string[]; pairs: string[] }> {
   const args = simulatorArguments(await bundleSimulator('main.ts'), { list, json: true, 'keep-going': true })
@@ -24,10 +23,6 @@ export function testSeeds(seeds: readonly number[], { replays = false } = {}): v
 
   it(`keeps every promise in ${seeds.length} seeds`, { timeout }, async () => {
     expect((await outcome()).failed, 'replay: npm run simulate -- --cluster --seed N').toEqual([])
-  })
-
-  it('lets every option and every event take part', { tags: ['soak'], timeout }, async () => {
-    expect(unmet((await outcome()).pairs)).toEqual([])
   })
 
   it.runIf(replays)('replays a seed exactly, whatever ran before it', { timeout }, async () => {

@@ -1,7 +1,6 @@
 /** An install on nodes that are so busy that their links time out now and then. */
 import { expect, it, vi } from 'vitest'
 import { seedsOf } from '../../seeds.ts'
-import { bySuite } from '../../suite.ts'
 import { adminKey, newestParts, simulate } from '../world/cluster.ts'
 
 vi.setConfig({ testTimeout: 600_000 })
@@ -34,23 +33,21 @@ const duringInstall = ({ installMs = 60_000, ...options }, scenario) =>
     await scenario({ cluster, npm, tables, job, cutOff, interrupt, installed })
   })
 
-it.each(seedsOf(bySuite(2, 40), 2))(
-  'finishes although the installing node is cut off again and again (seed %i)',
-  (seed) =>
-    duringInstall({ seed }, async ({ cluster, npm, tables, job, cutOff, installed }) => {
-      npm.onResolve = () => (npm.latest += 1)
-      for (let round = 0; round < 6 && job() !== undefined; round += 1) {
-        const heal = cutOff(job().node)
-        await cluster.time.sleep(cluster.random.between(12_000, 20_000))
-        heal()
-        await cluster.time.sleep(cluster.random.between(5000, 15_000))
-      }
-      expect([job(), await installed()]).toEqual([undefined, '1'])
-      expect(npm.resolved.length).toBeLessThanOrEqual(3)
-      await cluster.time.sleep(npm.installMs)
-      expect(tables().packages.values()).toMatchObject([{ version: '1' }])
-      expect(cluster.processesOf('s').map(({ packageRelease }) => packageRelease)).toEqual(['1', '1', '1'])
-    }),
+it.each(seedsOf(2, 2))('finishes although the installing node is cut off again and again (seed %i)', (seed) =>
+  duringInstall({ seed }, async ({ cluster, npm, tables, job, cutOff, installed }) => {
+    npm.onResolve = () => (npm.latest += 1)
+    for (let round = 0; round < 6 && job() !== undefined; round += 1) {
+      const heal = cutOff(job().node)
+      await cluster.time.sleep(cluster.random.between(12_000, 20_000))
+      heal()
+      await cluster.time.sleep(cluster.random.between(5000, 15_000))
+    }
+    expect([job(), await installed()]).toEqual([undefined, '1'])
+    expect(npm.resolved.length).toBeLessThanOrEqual(3)
+    await cluster.time.sleep(npm.installMs)
+    expect(tables().packages.values()).toMatchObject([{ version: '1' }])
+    expect(cluster.processesOf('s').map(({ packageRelease }) => packageRelease)).toEqual(['1', '1', '1'])
+  }),
 )
 
 it('keeps the first result if the node that began earlier returns with another release', () =>

@@ -1,13 +1,12 @@
 /** One packaged server on four nodes, of which the last needs a build of its own. `TEST_SEED=N` replays a seed. */
 import { expect, it, vi } from 'vitest'
-import { bySuite } from '../../suite.ts'
 import { changeLeader, injectLosses, suspend } from '../world/cluster.ts'
 import { onFourNodes } from './four-nodes.ts'
 import { seedsOf } from '../../seeds.ts'
 
 vi.setConfig({ testTimeout: 600_000 })
 
-const seeds = seedsOf(bySuite(1, 150), 2)
+const seeds = seedsOf(1, 2)
 
 const withPackage = (seed: number, entry: object, scenario) =>
   onFourNodes(seed, async (world) => {

@@ -1,14 +1,13 @@
 /** Updates, drains and crashes of one server on four nodes. `TEST_SEED=N` replays a seed. */
 import { expect, it, vi } from 'vitest'
 import { acceptsCalls, isSleeping } from '../../../src/model/server/replica.ts'
-import { bySuite } from '../../suite.ts'
 import { changeLeader, injectLosses, runningMachines, simulate } from '../world/cluster.ts'
 import { onFourNodes, replicaOn, slowStartMs, zoneOf } from './four-nodes.ts'
 import { seedsOf } from '../../seeds.ts'
 
 vi.setConfig({ testTimeout: 600_000 })
 
-const seeds = (from: number) => seedsOf(bySuite(1, 150), from)
+const seeds = (from: number) => seedsOf(1, from)
 
 const recordOn = (machine) => replicaOn(machine)?.published ?? undefined
 const saysItAccepts = (machine) => recordOn(machine) !== undefined && acceptsCalls(recordOn(machine), 'serving')
@@ -181,7 +180,7 @@ it.each(seeds(2000))('keeps serving through drains, sleep and slow or failing st
   }),
 )
 
-it.each(seeds(3000).slice(0, bySuite(1, 10)))('holds a drain whose replacement fails (seed %i)', (seed) =>
+it.each(seeds(3000))('holds a drain whose replacement fails (seed %i)', (seed) =>
   onFourNodes(seed, async (world) => {
     const { cluster } = world
     const definition = { command: 'bad-n2', placement: { replicas: 1, where: { zone: 'a' } } }

@@ -3,7 +3,7 @@
  * seed with `-t "seed N$"`.
  */
 import { describe, expect, it, vi } from 'vitest'
-import { byTier } from '../../suite.ts'
+import { scaled } from '../../scale.ts'
 import { adminKey, isolate, leaderOf, simulate } from '../world/cluster.ts'
 
 const stateless = { affinity: 'none', isolation: 'shared' }
@@ -265,7 +265,7 @@ describe('none of these counts as not responding:', () => {
   )
 })
 
-const seeds = Array.from({ length: byTier(4, 8, 100) }, (_, at) => at + 1)
+const seeds = Array.from({ length: scaled(8) }, (_, at) => at + 1)
 
 it.each(seeds)('short pauses fail no call and move no session, and no fault runs a call twice: seed %i', (seed) =>
   withServer(

@@ -2,7 +2,6 @@
 import { expect, it, vi } from 'vitest'
 import { archiveOf } from '../../doubles/memory-packages.ts'
 import { seedsOf } from '../../seeds.ts'
-import { bySuite } from '../../suite.ts'
 import { onFourNodes } from './four-nodes.ts'
 
 vi.setConfig({ testTimeout: 600_000 })
@@ -36,7 +35,7 @@ it('installs nothing for a request that does not ask for it, as one of an older 
       expect((await cluster.admin(`GET /servers/${name}`)).definition.package).toEqual({ upload: digest })
   }))
 
-it.each(seedsOf(bySuite(2, 60)))('runs each version with its own dependencies on every node: seed %i', (seed) =>
+it.each(seedsOf(2))('runs each version with its own dependencies on every node: seed %i', (seed) =>
   onFourNodes(seed, async (world) => {
     const { cluster, entry } = world
     const index = Object.assign(cluster.registry, { latest: 1 })

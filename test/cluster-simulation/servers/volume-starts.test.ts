@@ -2,7 +2,6 @@
 import { describe, expect, it } from 'vitest'
 import { abandonedMs } from '../../../src/features/servers/volumes/session.ts'
 import { seedsOf } from '../../seeds.ts'
-import { bySuite } from '../../suite.ts'
 import { adminKey, simulate } from '../world/cluster.ts'
 
 function scenario(entry, play, options = {}) {
@@ -41,7 +40,7 @@ describe.each([
   ['a shared volume', { volume: true }],
   ["a user's volume", { isolation: 'principal', lostState: 'notify', volume: { per: 'principal' } }],
 ])('%s', (_, entry) => {
-  it.each(seedsOf(bySuite(3, 200)))('is as before after a version that fails in its start (seed %i)', (seed) =>
+  it.each(seedsOf(3))('is as before after a version that fails in its start (seed %i)', (seed) =>
     scenario(
       entry,
       async ({ cluster, call }) => {

@@ -4,7 +4,6 @@
  */
 import { expect, it, vi } from 'vitest'
 import { abandonedMs } from '../../../src/features/servers/volumes/session.ts'
-import { bySuite } from '../../suite.ts'
 import {
   adminKey,
   blobsOn,
@@ -17,11 +16,11 @@ import {
   suspend,
   volumesState,
 } from '../world/cluster.ts'
-import { replayedSeeds, seedsOf } from '../../seeds.ts'
+import { areSeedsUsual, seedsOf } from '../../seeds.ts'
 
 vi.setConfig({ testTimeout: 600_000 })
 
-const seeds = seedsOf(bySuite(2, 1000))
+const seeds = seedsOf(2)
 
 async function withVolume(cluster, limits) {
   const { random } = cluster
@@ -240,7 +239,7 @@ it.each(seeds)('loses no acknowledged write and nothing saved at exit, and has o
   for (const [name, count] of Object.entries({ ...counts, acknowledged: acknowledged.length })) totals[name] += count
 })
 
-it.skipIf(replayedSeeds)('has reached the cases that matter with those seeds', () => {
+it.runIf(areSeedsUsual)('has reached the cases that matter with those seeds', () => {
   expect(Object.entries(totals).filter(([, count]) => count < seeds.length / 4)).toEqual([])
 })
 

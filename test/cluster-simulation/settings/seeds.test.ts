@@ -3,12 +3,11 @@
  * nobody gets in whom every version of the settings refuses. `TEST_SEED=N` replays a seed.
  */
 import { expect, it } from 'vitest'
-import { byTier } from '../../suite.ts'
 import { adminKey, changeLeader, injectLosses, isolate, restoreBackup } from '../world/cluster.ts'
 import { analyst, apiKeys, noDrop, play } from './team.ts'
 import { seedsOf } from '../../seeds.ts'
 
-const seeds = seedsOf(byTier(1, 2, 200))
+const seeds = seedsOf(2)
 
 /** Both refuse ada's `drop`, but the roles of one with the policies of the other would allow it. */
 const versions = [

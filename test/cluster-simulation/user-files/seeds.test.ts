@@ -4,14 +4,13 @@
  * `TEST_SEED=N` replays a seed.
  */
 import { expect, it } from 'vitest'
-import { byTier } from '../../suite.ts'
 import { apply } from '../apply/applying.ts'
 import { jwt, tokenFor } from '../security/company.ts'
 import { changeLeader } from '../world/cluster.ts'
 import { dayMs, entries, inOffice, places } from './office.ts'
 import { seedsOf } from '../../seeds.ts'
 
-const seeds = seedsOf(byTier(1, 2, 40))
+const seeds = seedsOf(2)
 const rounds = 3
 
 it.for(seeds)('loses no file, with seed %i', { timeout: 300_000 }, (seed) =>

@@ -1,7 +1,6 @@
 import { describe, expect, it, vi } from 'vitest'
 import { tasksOf } from '../../../src/features/workflows/state/records.ts'
 import { parseTaskKey } from '../../../src/features/workflows/base/task-key.ts'
-import { bySuite } from '../../suite.ts'
 import { startWorkflows } from './workflow-cluster.ts'
 import { injectLosses, runningMachines } from '../world/cluster.ts'
 import { seedsOf } from '../../seeds.ts'
@@ -10,7 +9,7 @@ vi.setConfig({ testTimeout: 600_000 })
 
 // Random workflows under kills, freezes, partitions, message loss and operator actions, judged by what the servers saw.
 // TEST_SEED=N replays one seed.
-const seeds = seedsOf(bySuite(1, 1000), 0)
+const seeds = seedsOf(1, 0)
 
 function randomWorkflow(random, name, child) {
   const chance = (percent) => random.below(100) < percent
@@ -166,7 +165,7 @@ describe('workflow simulation', () => {
     for (const keys of cluster.blobs()) expect(keys).toEqual(expect.arrayContaining(tables.blobs.keys()))
   })
 
-  it('replays a seed exactly', { tags: ['soak'] }, async () => {
+  it('replays a seed exactly', async () => {
     const [first, second] = [await simulate(3), await simulate(3)]
     expect(first.cluster.effects.length).toBeGreaterThan(10)
     expect(JSON.stringify(second.cluster.effects)).toBe(JSON.stringify(first.cluster.effects))

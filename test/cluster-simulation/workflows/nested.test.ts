@@ -1,10 +1,9 @@
 import { expect, it } from 'vitest'
 import { tasksOf } from '../../../src/features/workflows/state/records.ts'
-import { bySuite } from '../../suite.ts'
 import { startWorkflows } from './workflow-cluster.ts'
 import { seedsOf } from '../../seeds.ts'
 
-const seeds = seedsOf(bySuite(2, 200), 0)
+const seeds = seedsOf(2, 0)
 const rows = Array.from({ length: 12 }, (_, row) => row)
 const definition = {
   steps: {

@@ -1,11 +1,10 @@
 import { expect, it } from 'vitest'
-import { byTier } from '../../suite.ts'
 import { startWorkflows } from './workflow-cluster.ts'
 import { seedsOf } from '../../seeds.ts'
 
 // Overlapping polls of a growing list, while calls fail, runs are stopped, and nodes die, freeze or are cut off.
 // TEST_SEED=N replays one seed.
-const seeds = seedsOf(byTier(1, 3, 60), 0)
+const seeds = seedsOf(3, 0)
 
 it.each(seeds)('once handles no key twice, and drops none unseen (seed %i)', async (seed) => {
   const server = { loadBalancing: { strategy: 'round_robin' }, affinity: 'none' }

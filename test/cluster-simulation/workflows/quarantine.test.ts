@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, it } from 'vitest'
 import { startWorkflows } from './workflow-cluster.ts'
 import { StuckRuns } from '../world/cluster.ts'
-import { bySuite } from '../../suite.ts'
+import { scaled } from '../../scale.ts'
 
 let cluster
 /** The nodes on which a turn reached the tool `poison`. */
@@ -67,7 +67,7 @@ describe('a run that kills its owner', () => {
     expect([(await cluster.reach(id)).status, victims.length]).toEqual(['cancelled', 2])
   })
 
-  it.each([5, bySuite(40, 200)])('is told apart from %i other runs', async (count) => {
+  it.each([5, scaled(40)])('is told apart from %i other runs', async (count) => {
     await cluster.apply({ name: 'good', steps: { nap: { sleepMs: 60_000 } } })
     for (let made = 0; made < count; made++) await cluster.call('workflow.run', { name: 'good', inputs: {} })
     const id = await cluster.start(poisoned)

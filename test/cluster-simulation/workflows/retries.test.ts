@@ -1,6 +1,5 @@
 import { describe, expect, it, vi } from 'vitest'
 import { tasksOf } from '../../../src/features/workflows/state/records.ts'
-import { bySuite } from '../../suite.ts'
 import { startWorkflows } from './workflow-cluster.ts'
 import { seedsOf } from '../../seeds.ts'
 
@@ -8,7 +7,7 @@ vi.setConfig({ testTimeout: 600_000 })
 
 // Random workflows that fail and are retried, while nodes freeze just as a call is sent to them. Every call returns a
 // new token, so the calls that the servers saw tell whether a run's status is true. TEST_SEED=N replays one seed.
-const seeds = seedsOf(bySuite(1, 500), 0)
+const seeds = seedsOf(1, 0)
 
 function randomWorkflow(random) {
   const chance = (percent) => random.below(100) < percent

@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, it } from 'vitest'
 import { startWorkflows } from './workflow-cluster.ts'
 import { injectLosses, runningMachines } from '../world/cluster.ts'
-import { bySuite } from '../../suite.ts'
+import { scaled } from '../../scale.ts'
 
 let cluster
 beforeEach(async () => {
@@ -84,7 +84,7 @@ describe('a signal step', () => {
     expect((await cluster.reach(id)).outputs).toEqual(['first', false])
   })
 
-  it.each(Array.from({ length: bySuite(3, 100) }, (_, at) => at + 1))(
+  it.each(Array.from({ length: scaled(3) }, (_, at) => at + 1))(
     'uses the one acknowledged signal despite faults (seed %i)',
     async (seed) => {
       cluster = await startWorkflows({ seed, nodes: 3 })

@@ -2,7 +2,7 @@ import { seedCounts } from '../../cluster-simulation/seeds/counts.ts'
 import type { Mutant } from './mutant.ts'
 
 const inCi = (features: string): Mutant['within'] => ({ clusterSeeds: seedCounts.ci, with: features })
-const inSoak = (features: string): Mutant['within'] => ({ clusterSeeds: 400, with: features })
+const inMany = (features: string): Mutant['within'] => ({ clusterSeeds: 400, with: features })
 
 /** Faults between features. The cluster simulator must find each with its general checks. Releases have shipped the first seven. */
 export const clusterMutants: readonly Mutant[] = [
@@ -12,7 +12,7 @@ export const clusterMutants: readonly Mutant[] = [
     file: 'src/features/workflows/owner/blame.ts',
     search: "    if (witnesses === null) return 'innocent'\n",
     replace: "    return turnMarks.get(inTurn(run)) === undefined ? 'innocent' : 'guilty'\n",
-    within: inSoak('sagas,cascade'),
+    within: inMany('sagas,cascade'),
   },
   {
     name: 'every-node-trusts-its-clock',
@@ -20,7 +20,7 @@ export const clusterMutants: readonly Mutant[] = [
     file: 'src/std/agreed-clock.ts',
     search: 'if (epoch === null) return own',
     replace: 'if (epoch !== Infinity) return own',
-    within: inSoak('clock-jump'),
+    within: inMany('clock-jump'),
   },
   {
     name: 'update-starts-no-process-in-advance',
@@ -28,7 +28,7 @@ export const clusterMutants: readonly Mutant[] = [
     file: 'src/replica/lifecycle.ts',
     search: 'const movesUsers = previous.isReady && keepsUsers(old, server)',
     replace: 'const movesUsers = false',
-    within: inSoak('quiet,isolation=principal,start=slow,update'),
+    within: inMany('quiet,isolation=principal,start=slow,update'),
   },
   {
     name: 'state-is-lost-silently',
@@ -244,7 +244,7 @@ export const clusterMutants: readonly Mutant[] = [
     file: 'src/features/servers/rollout/core/decide.ts',
     search: "return state === 'failed' && replaces !== 'failed'",
     replace: "return state === 'failed' && replaces === 'failed'",
-    within: inSoak('source=api,replicas,bad-update'),
+    within: inMany('source=api,replicas,bad-update'),
   },
   {
     name: 'drain-ignores-calls-in-flight',
@@ -252,7 +252,7 @@ export const clusterMutants: readonly Mutant[] = [
     file: 'src/features/cluster/drain/draining.ts',
     search: '      inFlight: traffic.active,\n',
     replace: '      inFlight: 0,\n',
-    within: inSoak('quiet,drain'),
+    within: inMany('quiet,drain'),
   },
   {
     name: 'revoked-key-keeps-its-processes',
@@ -260,7 +260,7 @@ export const clusterMutants: readonly Mutant[] = [
     file: 'src/features/security/access/revocations.ts',
     search: 'await listener(hasEnded)))',
     replace: 'await listener(() => false)))',
-    within: inSoak('revoke'),
+    within: inMany('revoke'),
   },
   {
     name: 'readmission-revives-schedules',
@@ -332,7 +332,7 @@ export const clusterMutants: readonly Mutant[] = [
     file: 'src/node/security/revocations.ts',
     search: '  revocations.onRevoked(() => closing.trigger())\n',
     replace: '',
-    within: inSoak('revoke,client=session'),
+    within: inMany('revoke,client=session'),
   },
   {
     name: 'user-volume-answers-before-it-is-stored',

@@ -139,7 +139,7 @@ async function simulate(copy: string, options: readonly string[]): Promise<Failu
 type TestResult = { readonly status: string; readonly fullName: string; readonly failureMessages: readonly string[] }
 
 async function runTests(copy: string, file: string): Promise<Failure | null> {
-  if (file.startsWith('test/e2e/')) {
+  if (/^test\/(?:e2e|smoke)\//.test(file)) {
     const built = await node(copy, ['scripts/build.ts'])
     if (built.code !== 0) throw new Error(`the build has failed:\n${built.output.slice(-2000)}`)
   }

@@ -1,7 +1,8 @@
 import type { Mutant } from './mutant.ts'
 
 const packages = 'src/features/servers/packages'
-const writtenFiles = (name: string): string => `test/integration/features/servers/packages/written-files.test.ts#${name}`
+const writtenFiles = (name: string): string =>
+  `test/integration/features/servers/packages/written-files.test.ts#${name}`
 
 /** Each lets a server's data vanish without a warning. */
 export const volumeMutants: readonly Mutant[] = [

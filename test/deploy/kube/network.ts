@@ -59,7 +59,8 @@ export class Network {
 
 /** Refuses to change the machine's own network. */
 export function ip(commands: readonly string[], enter: readonly string[] = []): void {
-  if (process.env['QUORATE_OWN_NETWORK'] !== '1') throw new Error('run this file with "npm run test:deploy"')
+  if (process.env['QUORATE_OWN_NETWORK'] !== '1')
+    throw new Error('run this file with "npm run release:check -- deploy"')
   const [program, ...args] = [...enter, 'ip', '-batch', '-']
   execFileSync(program, args, { input: `${commands.join('\n')}\n` })
 }

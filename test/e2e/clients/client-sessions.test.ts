@@ -59,28 +59,24 @@ describe('a session that one node opened', () => {
     await Promise.all([listens, comesLate].map((session) => close(first, session)))
   })
 
-  it(
-    'expires when unused, even in an idle cluster, but not while it is used on any node',
-    { tags: ['soak'] },
-    async () => {
-      const [first, second, third] = nodes as [LocalNode, LocalNode, LocalNode]
-      const [unused, used] = [await open(first), await open(first)]
-      const endsAt = performance.now() + 2.5 * idleMs
-      let round = 0
-      await waitFor(
-        'two and a half times the time that a session may be unused',
-        async () => {
-          round += 1
-          expect(await listTools(round % 2 === 0 ? second : third, used)).toBe(200)
-          return performance.now() > endsAt
-        },
-        60_000,
-      )
-      expect(await listTools(second, unused)).toBe(404)
-      expect(await idsOn(third)).toEqual([used])
-      await waitFor('its end, now that it is not used', async () => (await idsOn(first)).length === 0)
-    },
-  )
+  it('expires when unused, even in an idle cluster, but not while it is used on any node', async () => {
+    const [first, second, third] = nodes as [LocalNode, LocalNode, LocalNode]
+    const [unused, used] = [await open(first), await open(first)]
+    const endsAt = performance.now() + 2.5 * idleMs
+    let round = 0
+    await waitFor(
+      'two and a half times the time that a session may be unused',
+      async () => {
+        round += 1
+        expect(await listTools(round % 2 === 0 ? second : third, used)).toBe(200)
+        return performance.now() > endsAt
+      },
+      60_000,
+    )
+    expect(await listTools(second, unused)).toBe(404)
+    expect(await idsOn(third)).toEqual([used])
+    await waitFor('its end, now that it is not used', async () => (await idsOn(first)).length === 0)
+  })
 })
 
 describe('sessions in a cluster that loses nodes', () => {

@@ -63,7 +63,7 @@ beforeAll(async () => {
 })
 afterAll(() => cluster?.stop())
 
-it('gives a client the chosen servers and their changes, until the choice changes', { tags: ['soak'] }, async () => {
+it('gives a client the chosen servers and their changes, until the choice changes', async () => {
   expect(await join('ada', '--servers a')).toMatchObject({ code: 0 })
   const { servers, groups } = await offerTo('ada')
   expect(servers[0]).toEqual({ name: 'a', description: 'The first', tools: 8, prompts: 1, resources: 2 })
@@ -102,7 +102,7 @@ it('offers only what the roles allow, and a choice grants nothing', async () => 
   expect(await offerTo('cy')).toMatchObject({ servers: [], groups: [{ name: 'team', servers: ['b'] }] })
 })
 
-it('tells a user once of the state that ended with a session, and of no other', { tags: ['soak'] }, async () => {
+it('tells a user once of the state that ended with a session, and of no other', async () => {
   await join('dan')
   const { call } = await editorOf('dan')
   const count = async (server: string) => (await call(`${server}__count`)).structuredContent.count
@@ -122,7 +122,7 @@ it('tells a user once of the state that ended with a session, and of no other', 
   expect([await count('own'), await count('own')]).toEqual([1, 2])
 })
 
-it('fails a call over the rate limit after one attempt', { tags: ['soak'] }, async () => {
+it('fails a call over the rate limit after one attempt', async () => {
   await join('eve')
   const { call } = await editorOf('eve')
   const untilRefused = async () => {

@@ -121,45 +121,37 @@ it.each([
   ['v2', 'v2-http', [1]],
   ['v1', 'dual', { result: [1] }],
   ['v2', 'dual', { result: [1] }],
-])(
-  'gives a %s client of %s an array output that matches the listed schema',
-  { tags: ['soak'] },
-  async (line, server, expected) => {
-    const { client } = await connect(line, server)
-    await client.listTools()
-    expect((await client.callTool({ name: 'numbers' })).structuredContent).toEqual(expected)
-  },
-)
+])('gives a %s client of %s an array output that matches the listed schema', async (line, server, expected) => {
+  const { client } = await connect(line, server)
+  await client.listTools()
+  expect((await client.callTool({ name: 'numbers' })).structuredContent).toEqual(expected)
+})
 
 describe.each(servers)('server %s', (server) => {
-  it.each(['v1', 'v2'])(
-    'serves a %s client: input, headers, progress, cancellation and changes',
-    { tags: ['soak'] },
-    async (line) => {
-      const { client, call, heard } = await connect(line, server)
-      await client.listTools()
-      expect(await call('greet', 'hello')).toBe('hello: Ada')
-      expect(await call('survey', '')).toBe('sampled file:///project')
-      expect(await call('region', ' Zürich')).toBe(' Zürich')
-      await expectCancellation(call)
-      await (line === 'v1'
-        ? client.subscribeResource({ uri })
-        : client.listen({ toolsListChanged: true, resourceSubscriptions: [uri] }))
-      await call('change', randomUUID())
-      await waitFor('the resource update', () => heard.includes('notifications/resources/updated'))
-      // The catalog follows the shared process, which serves clients without capabilities.
-      if (server === 'v1-stdio')
-        await request(
-          'n1',
-          'tools/call',
-          { name: 'v1-stdio__change', arguments: { tag: randomUUID() } },
-          { capabilities: {} },
-        )
-      await waitFor('the list change', () => heard.includes('notifications/tools/list_changed'))
-    },
-  )
+  it.each(['v1', 'v2'])('serves a %s client: input, headers, progress, cancellation and changes', async (line) => {
+    const { client, call, heard } = await connect(line, server)
+    await client.listTools()
+    expect(await call('greet', 'hello')).toBe('hello: Ada')
+    expect(await call('survey', '')).toBe('sampled file:///project')
+    expect(await call('region', ' Zürich')).toBe(' Zürich')
+    await expectCancellation(call)
+    await (line === 'v1'
+      ? client.subscribeResource({ uri })
+      : client.listen({ toolsListChanged: true, resourceSubscriptions: [uri] }))
+    await call('change', randomUUID())
+    await waitFor('the resource update', () => heard.includes('notifications/resources/updated'))
+    // The catalog follows the shared process, which serves clients without capabilities.
+    if (server === 'v1-stdio')
+      await request(
+        'n1',
+        'tools/call',
+        { name: 'v1-stdio__change', arguments: { tag: randomUUID() } },
+        { capabilities: {} },
+      )
+    await waitFor('the list change', () => heard.includes('notifications/tools/list_changed'))
+  })
 
-  it('sends log messages only at the requested level', { tags: ['soak'] }, async () => {
+  it('sends log messages only at the requested level', async () => {
     const logs = async (meta) =>
       (
         await request('n1', 'tools/call', { name: `${server}__log`, arguments: { tag: '' } }, { meta })
@@ -169,20 +161,16 @@ describe.each(servers)('server %s', (server) => {
   })
 })
 
-it.each(['v1-http', 'v1-stdio'])(
-  'never mixes up the elicitations of concurrent calls to %s',
-  { tags: ['soak'] },
-  async (server) => {
-    const calls = ['a', 'b', 'c'].map((tag) => ({ name: `${server}__greet`, arguments: { tag } }))
-    const asked = await Promise.all(calls.map((call) => request('n1', 'tools/call', call)))
-    for (const [index, call] of calls.entries()) {
-      const { tag } = call.arguments
-      expect(Object.values(asked[index].result.inputRequests)).toMatchObject([{ params: { message: tag } }])
-      const retry = { ...call, ...answering(asked[index].result, { action: 'accept', content: { name: tag } }) }
-      expect(textOf((await request('n3', 'tools/call', retry)).result)).toBe(`${tag}: ${tag}`)
-    }
-  },
-)
+it.each(['v1-http', 'v1-stdio'])('never mixes up the elicitations of concurrent calls to %s', async (server) => {
+  const calls = ['a', 'b', 'c'].map((tag) => ({ name: `${server}__greet`, arguments: { tag } }))
+  const asked = await Promise.all(calls.map((call) => request('n1', 'tools/call', call)))
+  for (const [index, call] of calls.entries()) {
+    const { tag } = call.arguments
+    expect(Object.values(asked[index].result.inputRequests)).toMatchObject([{ params: { message: tag } }])
+    const retry = { ...call, ...answering(asked[index].result, { action: 'accept', content: { name: tag } }) }
+    expect(textOf((await request('n3', 'tools/call', retry)).result)).toBe(`${tag}: ${tag}`)
+  }
+})
 
 it('accepts a requestState once, on any node, and only from its caller for its request', async () => {
   const call = { name: 'v1-http__greet', arguments: { tag: randomUUID() } }
@@ -204,23 +192,19 @@ it('accepts a requestState once, on any node, and only from its caller for its r
   expect(await countOf('v1-http', call.arguments.tag)).toBe(1)
 })
 
-it.each(['v1-http', 'v2-http'])(
-  'runs a keyed call to %s once when the client repeats every round',
-  { tags: ['soak'] },
-  async (server) => {
-    const call = { name: `${server}__greet`, arguments: { tag: randomUUID() } }
-    const options = { meta: { 'quorate/idempotencyKey': randomUUID() } }
-    for (const node of ['n1', 'n3']) {
-      const { result } = await request(node, 'tools/call', call, options)
-      expect(
-        textOf((await request(node, 'tools/call', { ...call, ...answering(result, accept) }, options)).result),
-      ).toContain('Ada')
-    }
-    expect(await countOf(server, call.arguments.tag)).toBe(1)
-  },
-)
+it.each(['v1-http', 'v2-http'])('runs a keyed call to %s once when the client repeats every round', async (server) => {
+  const call = { name: `${server}__greet`, arguments: { tag: randomUUID() } }
+  const options = { meta: { 'quorate/idempotencyKey': randomUUID() } }
+  for (const node of ['n1', 'n3']) {
+    const { result } = await request(node, 'tools/call', call, options)
+    expect(
+      textOf((await request(node, 'tools/call', { ...call, ...answering(result, accept) }, options)).result),
+    ).toContain('Ada')
+  }
+  expect(await countOf(server, call.arguments.tag)).toBe(1)
+})
 
-it('translates the errors that the revision has retired or added', { tags: ['soak'] }, async () => {
+it('translates the errors that the revision has retired or added', async () => {
   const login = { name: 'v1-http__login', arguments: { tag: randomUUID() } }
   const options = { capabilities: { elicitation: { url: {} } } }
   const { result } = await request('n1', 'tools/call', login, options)
@@ -288,7 +272,7 @@ describe('an exposed workflow', () => {
   it.each([
     ['accept', { structuredContent: { review: { approved: true, by: 'key:admin', comment: 'noted' } } }],
     ['decline', { isError: true }],
-  ])('is a task whose approval the client can %s', { tags: ['soak'] }, async (action, expected) => {
+  ])('is a task whose approval the client can %s', async (action, expected) => {
     const { taskId } = await start()
     const waiting = await until(taskId, is('input_required'))
     expect(Object.values(waiting.inputRequests)).toMatchObject([{ params: { message: 'Publish?' } }])
@@ -319,41 +303,37 @@ describe('an exposed workflow', () => {
   })
 })
 
-it(
-  'serves a v2 client through quorate stdio, and keeps its stream and its pending input when the node stops',
-  { tags: ['soak'] },
-  async () => {
-    const urls = ['n3', 'n1'].map((node) => cluster.node(node).url).join()
-    const transport = new StdioClientTransport({
-      command: process.execPath,
-      args: [builtCli, 'stdio', '--url', urls, '--path', '/mcp/v2-http'],
-      env: { QUORATE_API_KEY: keyOf('admin') },
-      stderr: 'ignore',
-    })
-    const { client, call, heard } = await connect('v2', '', 'Grace', transport)
-    expect(await call('greet', 'hello')).toBe('hello: Grace')
-    expect(await call('region', 'eu')).toBe('eu')
-    await expectCancellation(call)
-    await client.listen({ resourceSubscriptions: [uri] })
-    const greet = { name: 'v1-http__greet', arguments: { tag: 'later' } }
-    const { result } = await request('n3', 'tools/call', greet)
+it('serves a v2 client through quorate stdio, and keeps its stream and its pending input when the node stops', async () => {
+  const urls = ['n3', 'n1'].map((node) => cluster.node(node).url).join()
+  const transport = new StdioClientTransport({
+    command: process.execPath,
+    args: [builtCli, 'stdio', '--url', urls, '--path', '/mcp/v2-http'],
+    env: { QUORATE_API_KEY: keyOf('admin') },
+    stderr: 'ignore',
+  })
+  const { client, call, heard } = await connect('v2', '', 'Grace', transport)
+  expect(await call('greet', 'hello')).toBe('hello: Grace')
+  expect(await call('region', 'eu')).toBe('eu')
+  await expectCancellation(call)
+  await client.listen({ resourceSubscriptions: [uri] })
+  const greet = { name: 'v1-http__greet', arguments: { tag: 'later' } }
+  const { result } = await request('n3', 'tools/call', greet)
 
-    // Round robin puts one of these subscriptions on n3.
-    const subscriber = await connect('v2', 'tasks')
-    await subscriber.client.listen({ resourceSubscriptions: ['test://a', 'test://b', 'test://c'] })
+  // Round robin puts one of these subscriptions on n3.
+  const subscriber = await connect('v2', 'tasks')
+  await subscriber.client.listen({ resourceSubscriptions: ['test://a', 'test://b', 'test://c'] })
 
-    await cluster.node('n3').end()
-    await waitFor('the moved subscription', () => subscriber.heard.includes('notifications/resources/updated'))
-    expect(textOf((await request('n1', 'tools/call', { ...greet, ...answering(result, accept) })).result)).toBe(
-      'later: Ada',
-    )
-    await waitFor('the reopened stream', () => heard.length === 1)
-    await call('change', randomUUID())
-    await waitFor('the resource update', () => heard.length === 2)
-  },
-)
+  await cluster.node('n3').end()
+  await waitFor('the moved subscription', () => subscriber.heard.includes('notifications/resources/updated'))
+  expect(textOf((await request('n1', 'tools/call', { ...greet, ...answering(result, accept) })).result)).toBe(
+    'later: Ada',
+  )
+  await waitFor('the reopened stream', () => heard.length === 1)
+  await call('change', randomUUID())
+  await waitFor('the resource update', () => heard.length === 2)
+})
 
-it('serves multi-round-trip calls without a quorum', { tags: ['soak'] }, async () => {
+it('serves multi-round-trip calls without a quorum', async () => {
   await cluster.node('n3').end()
   await cluster.node('n1').end()
   const call = { name: 'v1-http__greet', arguments: { tag: 'alone' } }

@@ -83,13 +83,8 @@ async function surprisesOf(form: Form, server: Era, client: Era): Promise<string
 for (const [name, form] of Object.entries(forms))
   for (const server of eras)
     for (const client of eras) {
-      // All forms together take minutes.
-      const isInCi =
-        server === 'legacy' &&
-        (name === '--stateless' || (client === 'legacy' && ['no flag', '--volume'].includes(name)))
-      it(`${name}: a ${server} server and ${client} clients`, { tags: isInCi ? [] : ['soak'] }, async () =>
-        expect(await surprisesOf(form, server, client)).toEqual([]),
-      )
+      it(`${name}: a ${server} server and ${client} clients`, async () =>
+        expect(await surprisesOf(form, server, client)).toEqual([]))
     }
 
 it('plays a scenario for each row of the table, with the kinds of entry that it names', () => {

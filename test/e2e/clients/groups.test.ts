@@ -92,7 +92,7 @@ it('shows policies and the audit log the real tool and the final arguments', asy
   )
 })
 
-it('serves an exposed workflow under another name', { tags: ['soak'] }, async () => {
+it('serves an exposed workflow under another name', async () => {
   const workflow = {
     expose: true,
     inputs: { type: 'object', properties: { who: { type: 'string' } } },
@@ -108,27 +108,21 @@ it('serves an exposed workflow under another name', { tags: ['soak'] }, async ()
   expect(result).toMatchObject({ resultType: 'task', ttlMs: 7 * 86_400_000 })
 })
 
-it(
-  'applies, shows and deletes a group from the command line, and keeps it when a new version is invalid',
-  { tags: ['soak'] },
-  async () => {
-    const file = path.join(cluster.dir, 'support.yaml')
-    writeFileSync(file, 'tools:\n  hello:\n    tool: echo__echo\n    arguments:\n      text: hi\n')
-    expect(await cli('group', 'apply', file)).toMatchObject({ code: 0 })
-    writeFileSync(file, 'tools:\n  hello:\n    tol: echo__echo\n')
-    expect((await cli('group', 'apply', 'support', file)).stderr).toMatch(
-      /group support: .*line 3: .*did you mean tool/,
-    )
-    expect((await cli('group', 'show', 'support')).stdout).toMatch(/hello\s+echo__echo\s+text/)
-    const { revision, definition } = (await send(n2, 'GET /groups/support')).body
-    expect((await send(n2, 'PUT /groups/support?ifRevision=0', definition)).body.error.code).toBe('revision-mismatch')
-    expect((await send(n2, `PUT /groups/support?ifRevision=${revision}`, definition)).status).toBe(200)
-    expect(await cli('group', 'delete', 'support')).toMatchObject({ code: 0 })
-    await expect(connect('support')).rejects.toThrow('no server or group')
-  },
-)
+it('applies, shows and deletes a group from the command line, and keeps it when a new version is invalid', async () => {
+  const file = path.join(cluster.dir, 'support.yaml')
+  writeFileSync(file, 'tools:\n  hello:\n    tool: echo__echo\n    arguments:\n      text: hi\n')
+  expect(await cli('group', 'apply', file)).toMatchObject({ code: 0 })
+  writeFileSync(file, 'tools:\n  hello:\n    tol: echo__echo\n')
+  expect((await cli('group', 'apply', 'support', file)).stderr).toMatch(/group support: .*line 3: .*did you mean tool/)
+  expect((await cli('group', 'show', 'support')).stdout).toMatch(/hello\s+echo__echo\s+text/)
+  const { revision, definition } = (await send(n2, 'GET /groups/support')).body
+  expect((await send(n2, 'PUT /groups/support?ifRevision=0', definition)).body.error.code).toBe('revision-mismatch')
+  expect((await send(n2, `PUT /groups/support?ifRevision=${revision}`, definition)).status).toBe(200)
+  expect(await cli('group', 'delete', 'support')).toMatchObject({ code: 0 })
+  await expect(connect('support')).rejects.toThrow('no server or group')
+})
 
-it("replicates the groups of one node's file, which the API cannot change", { tags: ['soak'] }, async () => {
+it("replicates the groups of one node's file, which the API cannot change", async () => {
   expect((await reload({ plain: { exclude: ['echo__*'], tools: { hello } } })).status).toBe(200)
   const sourceIs = (source) => waitFor(source, async () => (await send(n2, 'GET /groups/plain')).body.source === source)
   await sourceIs('file')

@@ -6,7 +6,6 @@ import { fixturePath, startFixture } from '../../fixtures/fixture-process.ts'
 import type { FixtureProcess } from '../../fixtures/fixture-process.ts'
 import { waitFor } from '../../wait.ts'
 import { connectClient } from '../mcp-client.ts'
-import { bySuite } from '../../suite.ts'
 
 // The official suites' fixture, on n2 through n1, and also directly to learn which tests it fails by itself.
 let fixture: FixtureProcess
@@ -51,7 +50,7 @@ describe.each(officialSuites.map((suite) => [suite.name, suite] as const))('the 
     ['passes through n1 for an HTTP server on n2', () => urlOf('http')],
     ['passes through n1 for a stdio server on n2', () => urlOf('stdio')],
   ]
-  it.each(bySuite(ways.slice(-1), ways))('%s', async (_name, url) => {
+  it.each(ways)('%s', async (_name, url) => {
     const findings = await runOfficialSuite(suite, url())
     // A call that takes over 0.5 s, as a process start can, is answered as a stream. The suite then expects a retry
     // field, which is due only before a stream is closed early.

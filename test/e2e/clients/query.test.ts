@@ -96,7 +96,7 @@ afterAll(async () => {
 })
 
 describe('built-in tools', () => {
-  it("follow each node's own setting", { tags: ['soak'] }, async () => {
+  it("follow each node's own setting", async () => {
     const read =
       'cluster_status list_nodes node_metrics list_servers search_tools get_state get_run gather_resources resolve_entity'.split(
         ' ',
@@ -125,7 +125,7 @@ describe('built-in tools', () => {
     await reconfigure(n2, { mcp: { builtinTools: 'all' } })
   })
 
-  it('monitor the cluster and change its state', { tags: ['soak'] }, async () => {
+  it('monitor the cluster and change its state', async () => {
     const client = await connect(n1.mcpUrl)
     const value = async (...args) => (await use(client, ...args)).structuredContent
     expect(names((await client.listTools()).tools)).toContain('quorate__list_nodes')
@@ -159,7 +159,7 @@ describe('built-in tools', () => {
     await waitFor('the cancellation', async () => (await value('get_run', { id })).status === 'cancelled')
   })
 
-  it("search for tools and call them in the caller's session", { tags: ['soak'] }, async () => {
+  it("search for tools and call them in the caller's session", async () => {
     const [client, other] = [await connect(n1.mcpUrl), await connect(n1.mcpUrl)]
     const [{ name }] = (await use(client, 'search_tools', { query: 'monthly sales' })).structuredContent.tools
     const updates = []
@@ -174,7 +174,7 @@ describe('built-in tools', () => {
     expect(textOf(await use(client, 'call_tool', { name: 'quorate__call_tool' }))).toContain('cannot call itself')
   })
 
-  it('skip the servers that the session has unmounted', { tags: ['soak'] }, async () => {
+  it('skip the servers that the session has unmounted', async () => {
     const client = await connect(n1.mcpUrl)
     expect(await cli('session', 'unmount', client.transport.sessionId, 'sql')).toMatchObject({ code: 0 })
     expect(textOf(await use(client, 'search_tools', { query: 'sql' }))).not.toContain('sql__')
@@ -194,7 +194,7 @@ describe('built-in tools', () => {
 })
 
 describe('gather and resolve', () => {
-  it('read fresh lists and contents in priority order, with progress', { tags: ['soak'] }, async () => {
+  it('read fresh lists and contents in priority order, with progress', async () => {
     await define({ terms: 'changed', added: 1 })
     const client = new ApiClient({ urls: n1.url, apiKey: keys.admin })
     onTestFinished(() => client.close())
@@ -212,7 +212,7 @@ describe('gather and resolve', () => {
     })
   })
 
-  it('name every server that failed or is down', { tags: ['soak'] }, async () => {
+  it('name every server that failed or is down', async () => {
     const client = await connect(n1.mcpUrl)
     await use(client, 'register_server', { name: 'down', command: path.join(dir, 'missing') })
     await define({ bad: 'broken' })
@@ -234,7 +234,7 @@ describe('gather and resolve', () => {
     expect((await api('resources/gather', {})).body.failures).toEqual([])
   })
 
-  it('resolve by domain and priority, and log the conflict', { tags: ['soak'] }, async () => {
+  it('resolve by domain and priority, and log the conflict', async () => {
     const { structuredContent } = await use(await connect(n1.mcpUrl), 'resolve_entity', { name: 'Prodcts' })
     expect(structuredContent).toMatchObject({
       server: 'glossary',
@@ -267,7 +267,7 @@ describe('query', () => {
   const query = { query: 'How many products are there?' }
   const repeatsResult = ({ messages }) => says(messages.at(-1).content)
 
-  it('runs only valid read-only calls, and returns the trace', { tags: ['soak'] }, async () => {
+  it('runs only valid read-only calls, and returns the trace', async () => {
     endpoint.script(
       fails(429, 'slow down', { 'retry-after': '0' }),
       calls([
@@ -292,25 +292,21 @@ describe('query', () => {
     expect(JSON.stringify(first.body.tools)).not.toMatch(/sql__execute|quorate__/)
   })
 
-  it(
-    'names the tools that were left out, and logs the operation without the question',
-    { tags: ['soak'] },
-    async () => {
-      endpoint.script(says('Sixteen.'))
-      expect((await api('query', query)).body.warnings).toEqual([
-        expect.stringMatching(/sql__execute.*query\.allowTools/),
-      ])
-      const line = () =>
-        readFileSync(n1.logFile, 'utf8')
-          .split('\n')
-          .findLast((each) => /query-operation.*query\.run/.test(each))
-      await waitFor('the log line', () => /rounds\W+1\b/.test(line() ?? ''))
-      expect(line()).toMatch(/glossary.*sql.*durationMs/)
-      expect(readFileSync(n1.logFile, 'utf8')).not.toContain(query.query)
-    },
-  )
+  it('names the tools that were left out, and logs the operation without the question', async () => {
+    endpoint.script(says('Sixteen.'))
+    expect((await api('query', query)).body.warnings).toEqual([
+      expect.stringMatching(/sql__execute.*query\.allowTools/),
+    ])
+    const line = () =>
+      readFileSync(n1.logFile, 'utf8')
+        .split('\n')
+        .findLast((each) => /query-operation.*query\.run/.test(each))
+    await waitFor('the log line', () => /rounds\W+1\b/.test(line() ?? ''))
+    expect(line()).toMatch(/glossary.*sql.*durationMs/)
+    expect(readFileSync(n1.logFile, 'utf8')).not.toContain(query.query)
+  })
 
-  it('checks the model', { tags: ['soak'] }, async () => {
+  it('checks the model', async () => {
     endpoint.script(calls([['get_tracking_code', '{"order":4711}']]), repeatsResult)
     expect(await cli('query', '--check')).toMatchObject({ code: 0, stdout: expect.stringContaining('ok\ttool-result') })
     endpoint.script(fails(404, 'no such model'))
@@ -326,14 +322,14 @@ describe('query', () => {
     })
   })
 
-  it('fails on a truncated reply and without a model', { tags: ['soak'] }, async () => {
+  it('fails on a truncated reply and without a model', async () => {
     endpoint.script(calls([['sql__query', JSON.stringify(countSql)]], 'length'))
     expect((await api('query', query)).body.error).toMatchObject({ code: 'generation-failed', details: { calls: [] } })
     expect((await api('query', query, { node: n2 })).body.error.code).toBe('not-configured')
     expect(textOf(await use(await connect(n2.mcpUrl), 'process_query', query))).toContain('not-configured')
   })
 
-  it('sends the same tools and resources before every question', { tags: ['soak'] }, async () => {
+  it('sends the same tools and resources before every question', async () => {
     endpoint.script(says('a'), says('b'))
     for (const text of ['Show the schema of products', 'monthly sales']) await api('query', { ...query, query: text })
     const [first, second] = endpoint.requests.map(({ body }) => [
@@ -378,7 +374,7 @@ describe('query', () => {
       content: messages.length === 1 ? content : { type: 'text', text: JSON.stringify(messages.at(-1)) },
     })
 
-  it('takes input from a stateless client whose requests alternate between nodes', { tags: ['soak'] }, async () => {
+  it('takes input from a stateless client whose requests alternate between nodes', async () => {
     const [[sampling, content]] = samplings
     const client = new v2.Client(
       { name: 'test', version: '1' },
@@ -403,7 +399,7 @@ describe('query', () => {
     expect(textOf(await client.callTool({ name: 'call_tool', arguments: { name: 'glossary__ask' } }))).toBe('sampled')
   })
 
-  it.each(samplings)("uses the client's sampling %j", { tags: ['soak'] }, async (sampling, content) => {
+  it.each(samplings)("uses the client's sampling %j", async (sampling, content) => {
     const client = await connect(n2.mcpUrl, { capabilities: { sampling } })
     client.setRequestHandler(CreateMessageRequestSchema, sampler(content))
     expect(JSON.parse(textOf(await use(client, 'process_query', query)))).toMatchObject({
@@ -426,7 +422,7 @@ it.each([
   [['prompt', 'list'], /^sql__analyze\tsql\tquestion/],
   [['prompt', 'get', 'sql__analyze', '--args', '{"question":"Why?"}'], /^user: .*Why\?/],
   [['query', 'how', 'many?'], /^Sixteen\.\n$/],
-])('runs the command %j', { tags: ['soak'] }, async (args, output) => {
+])('runs the command %j', async (args, output) => {
   await define({ logo: { blob: '//4=' } })
   endpoint.script(says('Sixteen.'))
   expect(await cli(...args)).toMatchObject({ code: 0, stdout: expect.stringMatching(output) })
@@ -445,7 +441,7 @@ describe('a start with failFast.connect', () => {
     return node
   }
 
-  it('fails and names every unreachable server', { tags: ['soak'] }, async () => {
+  it('fails and names every unreachable server', async () => {
     const missing = { command: path.join(dir, 'missing'), domains: ['shop'] }
     const node = await start({ glossary, first: missing, second: { ...missing, placement: { replicas: 1 } } })
     expect(await node.waitExit()).toBe(4)
@@ -453,7 +449,7 @@ describe('a start with failFast.connect', () => {
     expect(node.said()).toContain('first, second have the same priority (0) in domain "shop"')
   })
 
-  it('succeeds when every server connects', { tags: ['soak'] }, async () => {
+  it('succeeds when every server connects', async () => {
     const node = await start({ glossary })
     await node.waitReady()
     expect(textOf(await use(await connect(`${node.url}/mcp`), 'call_tool', { name: 'glossary__process.id' }))).toMatch(

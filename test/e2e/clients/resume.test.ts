@@ -8,11 +8,11 @@ import { waitFor } from '../../wait.ts'
 import { fixture, textOf } from '../mcp-client.ts'
 import { startTcpBalancer } from '../tcp-balancer.ts'
 import type { TcpBalancer } from '../tcp-balancer.ts'
-import { bySuite } from '../../suite.ts'
+import { scaled } from '../../scale.ts'
 
 // The fixture `ticking` runs on n3, which stays up. An SDK client uses a balancer in front of n1 and n2. The node that
 // carries its call is repeatedly killed and restarted while the call continues.
-const rounds = bySuite(3, 50)
+const rounds = scaled(3)
 const ticks = 40
 let cluster: LocalCluster
 let balancer: TcpBalancer

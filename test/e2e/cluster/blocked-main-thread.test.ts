@@ -45,7 +45,7 @@ describe('a main thread that is blocked for twice the election timeout', () => {
     expect((await putUntilDone(`${cluster.node(leader).url}/v1/kv/after`, 1)).status).toBe(200)
   })
 
-  it("breaks no call or link, on the server's node or on the client's", { tags: ['soak'] }, async () => {
+  it("breaks no call or link, on the server's node or on the client's", async () => {
     await waitFor('the tool', async () => {
       const answer = await fetch(`${cluster.node('n1').url}/v1/tools`)
       return (await answer.text()).includes('slow__count')

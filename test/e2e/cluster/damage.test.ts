@@ -7,7 +7,6 @@ import { damageFile, fileKinds, filesOf } from '../../fixtures/damaged-files.ts'
 import type { FileKind } from '../../fixtures/damaged-files.ts'
 import { waitFor } from '../../wait.ts'
 import { getJson, putUntilDone } from '../http-json.ts'
-import { bySuite } from '../../suite.ts'
 import { seedOr } from '../../seeds.ts'
 
 // Three real processes on a real disk. The seed draws which node, which file and which byte.
@@ -74,34 +73,31 @@ describe('a node whose files are damaged while it is down', () => {
     ['vote', 'cut', { isSeen: false }],
     ['snapshot', 'flip', { isSeen: true }],
   ]
-  it.each(bySuite(cases.slice(0, 1), cases))(
-    'loses nothing, and counts toward the quorum again: %s, %s',
-    async (kind, how, { isSeen }) => {
-      await writeMany(40)
-      const target = cluster.nodes[random.below(3)]
-      if (target === undefined) throw new Error('there are three nodes')
-      const others = cluster.nodes.filter((node) => node !== target)
-      await target.kill('SIGKILL')
-      const files = filesOf(target.dataDir, kind)
-      const file = files[random.below(files.length)]
-      if (file === undefined) throw new Error(`${target.id} has no file of kind ${kind}`)
-      const what = `seed ${seed}: ${target.id}: ${damageFile(file, { how, seed: random.uint32() })}`
-      await writeMany(5)
-      await target.restart()
-      const quarantine = await waitFor(`the repair: ${what}`, async () => {
-        const found = await quarantineOf(target)
-        return found?.over === false ? null : { found }
-      })
-      expect(!isSeen || quarantine.found?.over === true, what).toBe(true)
-      const dying = others[random.below(2)]
-      await dying?.kill('SIGKILL')
-      await expectAll(target)
-      await writeMany(1)
-      await dying?.restart()
-    },
-  )
+  it.each(cases)('loses nothing, and counts toward the quorum again: %s, %s', async (kind, how, { isSeen }) => {
+    await writeMany(40)
+    const target = cluster.nodes[random.below(3)]
+    if (target === undefined) throw new Error('there are three nodes')
+    const others = cluster.nodes.filter((node) => node !== target)
+    await target.kill('SIGKILL')
+    const files = filesOf(target.dataDir, kind)
+    const file = files[random.below(files.length)]
+    if (file === undefined) throw new Error(`${target.id} has no file of kind ${kind}`)
+    const what = `seed ${seed}: ${target.id}: ${damageFile(file, { how, seed: random.uint32() })}`
+    await writeMany(5)
+    await target.restart()
+    const quarantine = await waitFor(`the repair: ${what}`, async () => {
+      const found = await quarantineOf(target)
+      return found?.over === false ? null : { found }
+    })
+    expect(!isSeen || quarantine.found?.over === true, what).toBe(true)
+    const dying = others[random.below(2)]
+    await dying?.kill('SIGKILL')
+    await expectAll(target)
+    await writeMany(1)
+    await dying?.restart()
+  })
 
-  it('had every kind of file', { tags: ['soak'] }, () => {
+  it('had every kind of file', () => {
     for (const kind of fileKinds) expect(filesOf(cluster.node('n1').dataDir, kind)).not.toEqual([])
   })
 })

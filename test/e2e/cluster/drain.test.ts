@@ -75,7 +75,7 @@ describe('a drain under load', () => {
     events.stop()
   })
 
-  it.each(['n2', 'the leader'])('by SIGTERM to %s fails no call', { tags: ['soak'] }, async (which) => {
+  it.each(['n2', 'the leader'])('by SIGTERM to %s fails no call', async (which) => {
     const stopped = node(which === 'n2' ? 'n2' : await cluster.leader())
     const load = await startDrainLoad(cluster.nodes)
     await stopped.kill('SIGTERM')
@@ -139,7 +139,7 @@ describe('a call that never ends', () => {
   })
 })
 
-describe('an outdated leave request', { tags: ['soak'] }, () => {
+describe('an outdated leave request', () => {
   it("is not carried out from the node's own disk if it was cancelled or completed while the node was down", async () => {
     const [n4] = cluster.joiners
     if (n4 === undefined) throw new Error('there is no joiner')

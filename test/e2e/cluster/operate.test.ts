@@ -32,7 +32,7 @@ afterAll(async () => {
 /** The revisions of all tests' acknowledged writes, by key. Every later test must find them. */
 const acknowledged = new Map<string, number>()
 
-describe('a rolling restart', { tags: ['soak'] }, () => {
+describe('a rolling restart', () => {
   it('loses no acknowledged write, and none waits longer than an election', async () => {
     const load = new WriteLoad(cluster.nodes, 'rolling')
     load.start()

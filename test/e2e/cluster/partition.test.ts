@@ -11,7 +11,6 @@ import { parseScenario } from '../../../scripts/partition/scenario.ts'
 import { printSummary, summarize } from '../../../scripts/partition/summary.ts'
 import type { Run, Weakening } from '../../../scripts/partition/types.ts'
 import { waitFor } from '../../wait.ts'
-import { bySuite } from '../../suite.ts'
 
 // The scenarios of scripts/partition that take under a minute together, and the faults that the runner itself must
 // detect.
@@ -31,24 +30,21 @@ function failedChecks(run: Run): string[] {
 }
 
 describe('a cluster on a bad network', () => {
-  it.each(['isolate-leader', ...bySuite([], ['one-way-from-leader', 'kill-restart'])])(
-    'passes the scenario %s',
-    async (name) => {
-      const run = await play(name)
-      expect(failedChecks(run), printSummary(run, summarize(run, checkRun(run)))).toEqual([])
-    },
-  )
+  it.each(['isolate-leader', 'one-way-from-leader', 'kill-restart'])('passes the scenario %s', async (name) => {
+    const run = await play(name)
+    expect(failedChecks(run), printSummary(run, summarize(run, checkRun(run)))).toEqual([])
+  })
 
-  it('fails the checks when it serves stale reads', { tags: ['soak'] }, async () => {
+  it('fails the checks when it serves stale reads', async () => {
     const cutOff = 'nodes 3\nat 500ms isolate leader\nat 4s heal\nend 5s'
     expect(failedChecks(await playText('cut-off', cutOff, 'stale-reads'))).toContain('linearizable')
   })
 
-  it('fails the checks when it loses a process', { tags: ['soak'] }, async () => {
+  it('fails the checks when it loses a process', async () => {
     expect(failedChecks(await playText('quiet', 'nodes 3\nend 2s', 'lost-process'))).toContain('no-lost-process')
   })
 
-  it('fails the checks when it leaks a process, which is then ended', { tags: ['soak'] }, async () => {
+  it('fails the checks when it leaks a process, which is then ended', async () => {
     const dir = path.join(tmpdir(), `quorate-partition-${process.pid}`)
     const child = spawn(process.execPath, ['-e', 'setTimeout(() => {}, 60_000)', path.join(dir, 'n1')])
     const ended = once(child, 'exit')

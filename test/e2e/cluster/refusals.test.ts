@@ -48,7 +48,7 @@ async function three(secrets: readonly string[] = [secret, secret, secret]): Pro
 }
 
 describe('a node refuses to run', () => {
-  it('on a data directory that another process holds, which keeps running', { tags: ['soak'] }, async () => {
+  it('on a data directory that another process holds, which keeps running', async () => {
     const first = await start(single('n1'))
     await first.waitReady()
     const second = await start(single('n1'))
@@ -58,7 +58,7 @@ describe('a node refuses to run', () => {
   })
 
   // The process ends without process.exit, so everything that had started must have been stopped.
-  it.each(['http', 'raft', 'peer'])('when the listen.%s address is in use', { tags: ['soak'] }, async (listener) => {
+  it.each(['http', 'raft', 'peer'])('when the listen.%s address is in use', async (listener) => {
     const [port] = await freePorts(1)
     const other = createServer()
     await new Promise<void>((resolve) => other.listen(port, '127.0.0.1', resolve))
@@ -71,7 +71,7 @@ describe('a node refuses to run', () => {
     }
   })
 
-  it("with an id that differs from its data directory's", { tags: ['soak'] }, async () => {
+  it("with an id that differs from its data directory's", async () => {
     const first = await start(single('n1'))
     await first.waitReady()
     await first.end()
@@ -80,7 +80,7 @@ describe('a node refuses to run', () => {
     expect(renamed.said()).toMatch(/n1.*n2|n2.*n1/)
   })
 
-  it('when it returns without its data, because it could vote twice', { tags: ['soak'] }, async () => {
+  it('when it returns without its data, because it could vote twice', async () => {
     const configs = await three()
     const nodes = await Promise.all(configs.map((config) => start(config)))
     await Promise.all(nodes.map((node) => node.waitReady()))
@@ -92,7 +92,7 @@ describe('a node refuses to run', () => {
     expect((await putUntilDone(`${nodes[0]?.url}/v1/kv/still`, 'writable')).status).toBe(200)
   })
 
-  it('while a process with its id is alive, even with a copy of its data', { tags: ['soak'] }, async () => {
+  it('while a process with its id is alive, even with a copy of its data', async () => {
     const configs = await three()
     const nodes = await Promise.all(configs.map((config) => start(config)))
     await Promise.all(nodes.map((node) => node.waitReady()))
@@ -131,7 +131,7 @@ describe('a node refuses to run', () => {
 })
 
 describe('a node that cannot write', () => {
-  it('does not start if it cannot create its data directory, and names it', { tags: ['soak'] }, async () => {
+  it('does not start if it cannot create its data directory, and names it', async () => {
     const file = path.join(dir, 'a-file')
     await writeFile(file, '')
     const node = await start(single('n1', path.join(file, 'data')))
@@ -139,7 +139,7 @@ describe('a node that cannot write', () => {
     expect(node.said()).toContain(path.join(file, 'data'))
   })
 
-  it('does not start on a disk that is mounted read-only, and says what is needed', { tags: ['soak'] }, async () => {
+  it('does not start on a disk that is mounted read-only, and says what is needed', async () => {
     const disk = path.join(dir, 'disk')
     await mkdir(disk)
     // A mount namespace of its own: the mount is seen by this process alone and ends with it.
@@ -150,7 +150,7 @@ describe('a node that cannot write', () => {
     expect(node.said()).toContain('must be a writable directory')
   })
 
-  it('becomes ready with a disk that is full from the start, and refuses writes', { tags: ['soak'] }, async () => {
+  it('becomes ready with a disk that is full from the start, and refuses writes', async () => {
     const disk = path.join(dir, 'disk')
     await mkdir(disk)
     // Smaller than a node's disk reserve.
@@ -162,7 +162,7 @@ describe('a node that cannot write', () => {
     expect((await request(`${node.url}/v1/kv/a`)).status).toBe(404)
   })
 
-  it('stops at the first failed write, and loses nothing that it had acknowledged', { tags: ['soak'] }, async () => {
+  it('stops at the first failed write, and loses nothing that it had acknowledged', async () => {
     // A file size limit simulates a full disk: real writes fail partway through the log.
     const node = await start(single('n1'), 'ulimit -f 512;')
     await node.waitReady()
@@ -186,7 +186,7 @@ describe('a node that cannot write', () => {
 })
 
 describe('a node whose log reader has exited', () => {
-  it('keeps serving, and shuts down cleanly on request', { tags: ['soak'] }, async () => {
+  it('keeps serving, and shuts down cleanly on request', async () => {
     const node = await start(single('n1'), 'exec 2> >(head -n 1);')
     await node.waitReady()
     await node.end()
@@ -225,7 +225,7 @@ describe.each(['pipe', 'terminal'])('a node whose log goes unread for a while on
     return (await request(`${node.url}/v1/tools/${server}__shout/call`, { method: 'POST', body })).status === 200
   }
 
-  it('keeps serving, and drops and counts the lines that do not fit in memory', { tags: ['soak'] }, async () => {
+  it('keeps serving, and drops and counts the lines that do not fit in memory', async () => {
     const { node, goOn, log } = await startUnread()
     expect(await shout(node, 'a', 0)).toBe(true)
     await writeFile(goOn, '')
@@ -235,7 +235,7 @@ describe.each(['pipe', 'terminal'])('a node whose log goes unread for a while on
     })
   })
 
-  it('stops on request', { tags: ['soak'] }, async () => {
+  it('stops on request', async () => {
     const { node } = await startUnread()
     await node.end()
     expect(node.exitCode()).toBe(0)
@@ -243,22 +243,18 @@ describe.each(['pipe', 'terminal'])('a node whose log goes unread for a while on
 })
 
 describe('a write', () => {
-  it(
-    'is refused clearly when it is too large, is not JSON, or has a revision mismatch',
-    { tags: ['soak'] },
-    async () => {
-      const node = await start(single('n1'))
-      await node.waitReady()
-      const put = (body: string, headers: Record<string, string> = {}): ReturnType<typeof request> =>
-        request(`${node.url}/v1/kv/k`, { method: 'PUT', body, headers })
-      const tooLarge = await put(JSON.stringify('x'.repeat(1_048_577)))
-      expect([tooLarge.status, errorCode(tooLarge)]).toEqual([413, 'too-large'])
-      const noJson = await put('{"a":')
-      expect([noJson.status, errorCode(noJson)]).toEqual([400, 'bad-request'])
-      const first = await put('1')
-      const mismatch = await put('2', { 'if-match': '"0"' })
-      expect([mismatch.status, errorCode(mismatch)]).toEqual([412, 'revision-mismatch'])
-      expect(mismatch.body['error']).toMatchObject({ details: { revision: first.body['revision'] } })
-    },
-  )
+  it('is refused clearly when it is too large, is not JSON, or has a revision mismatch', async () => {
+    const node = await start(single('n1'))
+    await node.waitReady()
+    const put = (body: string, headers: Record<string, string> = {}): ReturnType<typeof request> =>
+      request(`${node.url}/v1/kv/k`, { method: 'PUT', body, headers })
+    const tooLarge = await put(JSON.stringify('x'.repeat(1_048_577)))
+    expect([tooLarge.status, errorCode(tooLarge)]).toEqual([413, 'too-large'])
+    const noJson = await put('{"a":')
+    expect([noJson.status, errorCode(noJson)]).toEqual([400, 'bad-request'])
+    const first = await put('1')
+    const mismatch = await put('2', { 'if-match': '"0"' })
+    expect([mismatch.status, errorCode(mismatch)]).toEqual([412, 'revision-mismatch'])
+    expect(mismatch.body['error']).toMatchObject({ details: { revision: first.body['revision'] } })
+  })
 })

@@ -104,24 +104,20 @@ describe.each(Object.entries(falls))('a node that %s in the middle of a call', (
 
 describe('a live node whose links are all reset during a call', () => {
   // A handshake then takes longer than the timeout for a silent node.
-  it(
-    'continues the call when they are back, without missing or repeating events',
-    { tags: ['soak'], timeout: 60_000 },
-    async () => {
-      const all = ['n1', 'n2', 'n3']
-      setWays(links, { from: all, to: all, isBothWays: false }, { delayMs: 150 })
-      const steps: number[] = []
-      const args = { steps: 200, delayMs: 20, label: 'called while it is reset' }
-      const call = client.callTool({ name: 'slow__count', arguments: args }, undefined, {
-        onprogress: ({ progress }) => steps.push(progress),
-      })
-      await waitFor('the call to be under way', () => steps.length > 3)
-      links.reset()
-      expect(textOf(await call)).toBe('counted to 200')
-      expect(steps).toEqual(Array.from({ length: 200 }, (_, at) => at + 1))
-      expect(recorded('started', args.label)).toBe(1)
-    },
-  )
+  it('continues the call when they are back, without missing or repeating events', { timeout: 60_000 }, async () => {
+    const all = ['n1', 'n2', 'n3']
+    setWays(links, { from: all, to: all, isBothWays: false }, { delayMs: 150 })
+    const steps: number[] = []
+    const args = { steps: 200, delayMs: 20, label: 'called while it is reset' }
+    const call = client.callTool({ name: 'slow__count', arguments: args }, undefined, {
+      onprogress: ({ progress }) => steps.push(progress),
+    })
+    await waitFor('the call to be under way', () => steps.length > 3)
+    links.reset()
+    expect(textOf(await call)).toBe('counted to 200')
+    expect(steps).toEqual(Array.from({ length: 200 }, (_, at) => at + 1))
+    expect(recorded('started', args.label)).toBe(1)
+  })
 })
 
 describe('a node that was frozen while it waited for a call', () => {

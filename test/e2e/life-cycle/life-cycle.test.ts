@@ -7,13 +7,12 @@ import { expect, it } from 'vitest'
 import { releasedBuild, releases } from '../../../scripts/lib/released-build.ts'
 import { Random } from '../../../src/std/random.ts'
 import { replayedSeeds } from '../../seeds.ts'
-import { bySuite } from '../../suite.ts'
 import { hasNamespaces } from '../machine-network.ts'
 import { actions, create } from './actions.ts'
 import { checkSettled } from './checks.ts'
 import { Site } from './site.ts'
 
-const minutes = Number(process.env['LIFE_CYCLE_MINUTES'] ?? bySuite(0, 30))
+const minutes = Number(process.env['LIFE_CYCLE_MINUTES'] ?? 0)
 const release = releases.find(({ version }) => version === process.env['LIFE_CYCLE_RELEASE'])
 const lifeMsMax = 1_200_000
 const actionCount = 6

@@ -63,7 +63,7 @@ beforeAll(async () => {
 
 afterAll(() => cluster?.stop())
 
-it("finds why an MCP client's call failed with one command, through another node", { tags: ['soak'] }, async () => {
+it("finds why an MCP client's call failed with one command, through another node", async () => {
   const { client } = await openClient(`${n1.url}/mcp`, { user: keyOf('ada') })
   await client.callTool({ name: 'a__say', arguments: { failure: 'ENOENT: notes.txt\nwith $SECRET' } })
   await client.callTool({ name: 'a__say', arguments: { text: 'fine' } })
@@ -89,20 +89,16 @@ it("finds why an MCP client's call failed with one command, through another node
   expect(await latest('bob')).toMatchObject({ error: 'mine', code: '-32000' })
 })
 
-it(
-  "masks the server's secrets in the record of a successful result, also a public value",
-  { tags: ['soak'] },
-  async () => {
-    expect((await say('ada', { text: 'it is $SECRET' })).text).toContain('planted-password')
-    const shown = await withPayloads('ops', (await latest('ops')).id)
-    expect(shown).toMatchObject({
-      arguments: { isExact: true },
-      result: { text: expect.stringContaining('it is [redacted]') },
-    })
-  },
-)
+it("masks the server's secrets in the record of a successful result, also a public value", async () => {
+  expect((await say('ada', { text: 'it is $SECRET' })).text).toContain('planted-password')
+  const shown = await withPayloads('ops', (await latest('ops')).id)
+  expect(shown).toMatchObject({
+    arguments: { isExact: true },
+    result: { text: expect.stringContaining('it is [redacted]') },
+  })
+})
 
-it('keeps no secret input of a run, and raises run_failed', { tags: ['soak'] }, async () => {
+it('keeps no secret input of a run, and raises run_failed', async () => {
   const inputs = { type: 'object', properties: { pin: { type: 'string', writeOnly: true } } }
   const steps = { only: { tool: 'a__say', arguments: { failure: 'wrong ${{ inputs.pin }}' } } }
   await send('admin', 'PUT /v1/workflows/sealed', { inputs, steps })
@@ -124,7 +120,7 @@ it('keeps no secret input of a run, and raises run_failed', { tags: ['soak'] }, 
   await waitFor('the resolution', async () => String(await subjects()) === 'sealed')
 })
 
-it('watches calls and follows a log', { tags: ['soak'] }, async () => {
+it('watches calls and follows a log', async () => {
   const [watched, logged] = [follow('call', 'watch', '--outcome', 'failed'), follow('node', 'logs', 'n1', '--follow')]
   await Promise.all([watched('watching calls'), logged('node-started')])
   await say('ada', { text: 'filtered out' })
@@ -144,7 +140,7 @@ it("shows a node's log only with operate, and without what servers print", async
   expect((await send('ops', 'GET /v1/nodes/n9/logs')).status).toBe(404)
 })
 
-it('tells a terminal where its call went, and keeps that in the record', { tags: ['soak'] }, async () => {
+it('tells a terminal where its call went, and keeps that in the record', async () => {
   const env = { QUORATE_API_KEY: keyOf('ada') }
   const call = (args, isTTY) =>
     runAgainst(n1.url, ['tool', 'call', 'a__say', '--args', JSON.stringify(args)], { env, isTTY })
@@ -156,7 +152,7 @@ it('tells a terminal where its call went, and keeps that in the record', { tags:
   expect((await cli('ops', 'routing', 'show', 'a')).stderr).toContain('strategy: round_robin')
 })
 
-it('answers without a quorum, and names the node whose calls are missing', { tags: ['soak'] }, async () => {
+it('answers without a quorum, and names the node whose calls are missing', async () => {
   await n1.kill('SIGKILL')
   const { stdout, stderr } = await cli('ops', 'call', 'list')
   expect(stdout).toContain('a__say')

@@ -1,7 +1,7 @@
 import { expect, it, onTestFailed } from 'vitest'
 import { Random } from '../../../src/std/random.ts'
 import { seedsOf } from '../../seeds.ts'
-import { bySuite } from '../../suite.ts'
+import { scaled } from '../../scale.ts'
 import { devNodesMax, DevUser } from '../dev-user.ts'
 
 // `quorate dev` must start after any sequence of changes to the members. `DevUser.restart` has the checks.
@@ -23,7 +23,7 @@ async function candidatesOf(user: DevUser): Promise<Record<string, string[]>> {
   }
 }
 
-it.each(seedsOf(bySuite(1, 6)))(
+it.each(seedsOf(1))(
   'starts again after the changes of seed %i',
   async (seed) => {
     const random = new Random(seed)
@@ -31,7 +31,7 @@ it.each(seedsOf(bySuite(1, 6)))(
     const steps: string[] = []
     onTestFailed(() => console.error(`TEST_SEED=${seed}: ${steps.join(', ')}`))
     const user = await DevUser.start(`quorate dev --nodes ${seed % 3 === 0 ? 1 : 3}`)
-    for (let round = 0; round < bySuite(1, 3); round += 1) {
+    for (let round = 0; round < scaled(1); round += 1) {
       // No kind repeats within a round, so that a short sequence still mixes them.
       const used = new Set<string>()
       while (used.size < 4) {

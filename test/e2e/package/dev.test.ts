@@ -219,7 +219,7 @@ describe('quorate dev', () => {
     await waitFor('the end of the nodes', () => !dev.pids().some(isAlive), 30_000)
   })
 
-  it('keeps running when a node is killed, and says how to restart it', { tags: ['soak'] }, async () => {
+  it('keeps running when a node is killed, and says how to restart it', async () => {
     const dev = launch()
     await ready(dev)
     process.kill(dev.pids()[1] ?? 0, 'SIGKILL')
@@ -253,7 +253,7 @@ describe('quorate dev', () => {
     expect(spawnSync('npx', words, { encoding: 'utf8' }).stderr).toContain(`npx quorate kv put greeting '"hello"'`)
   })
 
-  it('refuses an address that another cluster uses', { tags: ['soak'] }, async () => {
+  it('refuses an address that another cluster uses', async () => {
     const dev = launch()
     await ready(dev)
     const again = launch()

@@ -1,7 +1,7 @@
 import { readdirSync } from 'node:fs'
 import { minVersion, satisfies } from 'semver'
 import { expect, it } from 'vitest'
-import { sourceOf } from '../../tiers.ts'
+import { sourceOf } from '../../suites.ts'
 
 const { components } = JSON.parse(sourceOf('dist/sbom.cdx.json'))
 const names = new Set(components.map(({ name }) => name))

@@ -8,7 +8,7 @@ import { probeSandbox } from '../../../src/process/sandbox/support.ts'
 import { devTerminals, listedNodes } from '../dev-terminals.ts'
 
 // Runs the README's commands in bash, on other ports. Stand-ins for npm and npx use the existing build, and a local
-// registry has the published server. package.soak.test.ts runs the README's program.
+// registry has the published server. package.test.ts runs the README's program.
 const read = (file: string) => readFileSync(path.join(repositoryRoot, file), 'utf8')
 const real = (name: string) => execFileSync('sh', ['-c', `command -v ${name}`], { encoding: 'utf8' }).trim()
 /** `test/hosts` runs the commands for three machines. */

@@ -6,7 +6,6 @@ import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { recordDuration } from '../../durations.ts'
 import { expensiveExpressions, expensiveVariables } from '../../expressions/expensive.ts'
 import { shapes } from '../../fixtures/json-shapes.mjs'
-import { bySuite } from '../../suite.ts'
 import { waitFor } from '../../wait.ts'
 import { fixture } from '../server-api.ts'
 
@@ -203,7 +202,7 @@ describe('input over a limit', { timeout: 120_000 }, () => {
 })
 
 describe('input just under the limits', { timeout: 300_000 }, () => {
-  const names = bySuite(['empty objects'], Object.keys(shapes))
+  const names = Object.keys(shapes)
 
   it.each(names)('passes as inputs: %s', async (shape) => {
     const definition = { inputs: { minItems: 1, properties: { a: { default: 1 } } }, ...computing('size(inputs)') }
@@ -211,7 +210,7 @@ describe('input just under the limits', { timeout: 300_000 }, () => {
     expect(await run(definition, shapes[shape](999_900), headers)).toMatch(/^200.*"status":"succeeded"/)
   })
 
-  it.each(bySuite(['new layouts'], names))('passes as the result of a tool: %s', async (shape) => {
+  it.each(names)('passes as the result of a tool: %s', async (shape) => {
     const values = shape === 'numbers' ? 800_000 : 999_900
     expect(await run(reading({ shape, values, as: 'text' }))).toMatch(/^200.*"status":"succeeded".*"size":\d+/)
   })
@@ -223,11 +222,11 @@ describe('input just under the limits', { timeout: 300_000 }, () => {
     expect(await run(definition, `[${rows},{"name":"n","id":7}]`)).toMatch(/^400.*items ## 7 and 10000 are identical/)
   })
 
-  it('passes as 32 MiB of text, through a step', { tags: ['soak'] }, async () => {
+  it('passes as 32 MiB of text, through a step', async () => {
     expect(await run(computing('inputs'), `"€${'a'.repeat(33_500_000)}"`)).toMatch(/^200.*"succeeded"/)
   })
 
-  it('is served or deferred when many requests come at once', { tags: ['soak'] }, async () => {
+  it('is served or deferred when many requests come at once', async () => {
     await send('PUT /v1/workflows/w', computing('size(inputs)'))
     for (const inputs of [shapes['empty objects'](999_900), `"€${'a'.repeat(30_000_000)}"`]) {
       const body = `{"inputs":${inputs}}`
@@ -237,7 +236,7 @@ describe('input just under the limits', { timeout: 300_000 }, () => {
     }
   })
 
-  it('passes in many runs at once', { tags: ['soak'] }, async () => {
+  it('passes in many runs at once', async () => {
     await send('PUT /v1/workflows/w', reading({ shape: 'empty objects', values: 999_900, as: 'text' }))
     const all = await Promise.all(Array.from({ length: 10 }, () => send('POST /v1/workflows/w/runs?wait=true', {})))
     expect(all.map(brief).filter((text) => !text.includes('"status":"succeeded"'))).toEqual([])
@@ -277,7 +276,7 @@ describe('input just under the limits', { timeout: 300_000 }, () => {
           },
         }),
     ],
-  ])('passes as a definition of %s', { tags: ['soak'] }, async (_, text) => {
+  ])('passes as a definition of %s', async (_, text) => {
     expect(brief(await send('PUT /v1/workflows/large', text()))).toMatch(/^200/)
   })
 
@@ -289,7 +288,7 @@ describe('input just under the limits', { timeout: 300_000 }, () => {
     'distinct numbers',
     'matching',
     'contains',
-  ])('ends at the cost limit in an expression: %s', { tags: ['soak'] }, async (name) => {
+  ])('ends at the cost limit in an expression: %s', async (name) => {
     const { controls: _, ...variables } = expensiveVariables()
     const source = `cel.bind(x, inputs, ${expensiveExpressions[name]})`
     expect(await run(computing(source), JSON.stringify(variables))).toMatch(/"failed".*cost limit/)

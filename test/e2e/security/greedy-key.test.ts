@@ -19,7 +19,7 @@ async function expectOthersServed() {
   expect([body.status, ...cluster.nodes.map(({ isRunning }) => isRunning)]).toEqual(['succeeded', true, true, true])
 }
 
-describe('one greedy key', { tags: ['soak'], timeout: 300_000 }, () => {
+describe('one greedy key', { timeout: 300_000 }, () => {
   beforeAll(async () => {
     const roles = { admin: 'admin', greedy: 'client', modest: 'client' }
     const apiKeys = Object.entries(roles).map(([name, role]) => ({ name, key: keyOf(name), roles: [role] }))

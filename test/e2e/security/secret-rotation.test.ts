@@ -58,7 +58,7 @@ it('rotates under load without closing a link, and stores the secret in one file
   await n4.restart()
 })
 
-it('waits for a node that is down, which then starts with its original file', { tags: ['soak'] }, async () => {
+it('waits for a node that is down, which then starts with its original file', async () => {
   await stopN3()
   await expect(rotate('third', '--wait-ms', '0')).rejects.toThrow(/still waiting for.*n3/)
   await untilStates('installed,installed,pending,installed')
@@ -68,7 +68,7 @@ it('waits for a node that is down, which then starts with its original file', { 
   expect(logOf(n3)).toContain('secret-outdated')
 })
 
-it('locks out a node that was skipped until it gets the new file', { tags: ['soak'] }, async () => {
+it('locks out a node that was skipped until it gets the new file', async () => {
   await stopN3()
   expect((await rotate('fourth', '--force')).stderr).toContain('start n3 with the new secret file')
   const from = logOf(n3).length
@@ -89,7 +89,7 @@ it('locks out a node that was skipped until it gets the new file', { tags: ['soa
   expect(existsSync(path.join(n1.dataDir, 'secrets.json'))).toBe(false)
 })
 
-it('lets a node join afterwards and open what was sealed before', { tags: ['soak'] }, async () => {
+it('lets a node join afterwards and open what was sealed before', async () => {
   await n5.join(await token())
   expect(await hostsOf(n1, 'echo', 5)).toContain('n5')
   expect((await api(n1, 'POST /secret/rotate', { secret: 'short' })).status).toBe(400)

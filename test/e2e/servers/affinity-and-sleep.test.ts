@@ -51,7 +51,7 @@ describe('the published memory server', () => {
   })
 })
 
-describe('a server with idleMs', { tags: ['soak'] }, () => {
+describe('a server with idleMs', () => {
   const asleep = async () => {
     for (const node of cluster.nodes) await serverWhen(node, 'lazy', ({ status }) => status === 'sleeping')
   }

@@ -5,7 +5,7 @@ import { expectTwoUsersAsked, withStatelessServer } from './asking-users.ts'
 it('lets a stateless server on the TypeScript SDK ask two users, also after its node was killed', () =>
   expectTwoUsersAsked([process.execPath, fixturePath('careful'), 'legacy']))
 
-it('asks 50 users on one process', { tags: ['soak'] }, async () => {
+it('asks 50 users on one process', async () => {
   const names = Array.from({ length: 50 }, (_, index) => `user${index}`)
   const { cluster, show, connect } = await withStatelessServer(names, [process.execPath, fixturePath('asking')])
   const users = await Promise.all(names.map((name, index) => connect(name, cluster.nodes[index % 3])))

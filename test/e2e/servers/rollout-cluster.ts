@@ -8,7 +8,6 @@ vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
 export let cluster: LocalCluster
 export let n1: LocalNode, n2: LocalNode, n3: LocalNode
-export const soak = { tags: ['soak'] }
 export const echo = { ...fixture('echo'), rollout: { healthyMs: 200 } }
 export const crashing = ['-e', 'console.error("unknown flag --prot"); process.exit(2)']
 /** Runs the echo server after a statement. */

@@ -111,7 +111,7 @@ describe.concurrent('health checks', () => {
   })
 })
 
-describe('balancing', { tags: ['soak'] }, () => {
+describe('balancing', () => {
   it('retries on other endpoints and opens only the breakers of those that fail', async () => {
     for (const { pid } of [a, b]) servers.override(pid, { status: 500 })
     expect(await shares('tiered__read', 12, { clients: 6 })).toEqual({ [spare.pid]: 12 })

@@ -11,7 +11,6 @@ import {
   n1,
   n3,
   remove,
-  soak,
   underLoad,
   update,
   variablesOf,
@@ -75,7 +74,7 @@ describe('a rolling update', () => {
     expect((await api(n1, 'POST /servers/two/rollback', { version: 9 })).status).toBe(404)
   })
 
-  it('restarts replica by replica', soak, async () => {
+  it('restarts replica by replica', async () => {
     const before = [await pidOf(n1, 'two'), await pidOf(n1, 'two')]
     const { result } = await underLoad('two', () => cli('restart', 'two', '--rolling'))
     expect(result.code).toBe(0)

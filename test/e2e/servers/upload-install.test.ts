@@ -1,4 +1,4 @@
-/** An uploaded Node.js project whose dependencies the cluster installs. python-projects.soak.test.ts has Python. */
+/** An uploaded Node.js project whose dependencies the cluster installs. python-projects.test.ts has Python. */
 import { execFile } from 'node:child_process'
 import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import path from 'node:path'

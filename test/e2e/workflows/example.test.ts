@@ -38,29 +38,25 @@ it('deploys a working model although the training node is killed', async () => {
   expect(stderr).toMatch(new RegExp(`train +succeeded .* on (?!${/Killed (n\d)/.exec(stdout)?.[1]})`))
 })
 
-it('moves the real sizes across the nodes although one is killed', { tags: ['soak'], timeout: 900_000 }, async () => {
+it('moves the real sizes across the nodes although one is killed', { timeout: 900_000 }, async () => {
   const { stdout, stderr } = await runExample(['--large', '--kill-node'], 'succeeded')
   expect(stdout).toMatch(/"dataBytes":850\d{5},"modelBytes":125000000/)
   expect(stdout).toContain('"product":"tent"')
   expect(new Set(stderr.match(/ on n\d/g)).size).toBe(3)
 })
 
-it('succeeds without flags', { tags: ['soak'] }, async () => {
+it('succeeds without flags', async () => {
   expect((await runExample([], 'succeeded')).stdout).toContain('"rows":240')
 })
 
-it.each(['--fail-deploy', '--fail-deploy --kill-node'])(
-  'rolls back in order with %s',
-  { tags: ['soak'] },
-  async (flags) => {
-    await runExample(flags.split(' '), 'compensated')
-    const receipts = ['integration', 'compute', 'storage']
-      .flatMap((server) => workspace.readAll(`${server}/receipts`))
-      .toSorted((left, right) => left.at - right.at)
-    const undone = receipts.flatMap(({ key }) => /(train|store):compensate/.exec(key)?.[1] ?? [])
-    expect(undone).toEqual(['train', 'store'])
-  },
-)
+it.each(['--fail-deploy', '--fail-deploy --kill-node'])('rolls back in order with %s', async (flags) => {
+  await runExample(flags.split(' '), 'compensated')
+  const receipts = ['integration', 'compute', 'storage']
+    .flatMap((server) => workspace.readAll(`${server}/receipts`))
+    .toSorted((left, right) => left.at - right.at)
+  const undone = receipts.flatMap(({ key }) => /(train|store):compensate/.exec(key)?.[1] ?? [])
+  expect(undone).toEqual(['train', 'store'])
+})
 
 it('has one effect per idempotency key, even if the receipt is lost', async () => {
   const client = new Client({ name: 'test', version: '1' })

@@ -53,25 +53,21 @@ describe('workflow files', { timeout: 120_000 }, () => {
   it.each([
     ['dir', 'url'],
     ['url', 'dir'],
-  ])(
-    'move from step.%s on one node to step.%s on another, and go with their run',
-    { tags: ['soak'] },
-    async (from, to) => {
-      const { id, steps, error } = await run({
-        make: write(`\${{ step.${from} }}/é 1.bin`, ['é 1.bin'], 3_000_000),
-        use: hash(`\${{ step.${to} + "/input" }}`, { input: "${{ steps.make.files['é 1.bin'] }}" }),
-      })
-      expect(error).toBeUndefined()
-      const expected = steps.make.output.sha256
-      expect(steps.use.output.sha256).toBe(expected)
-      expect(steps.make.files).toMatchObject([{ name: 'é 1.bin', bytes: 3_000_000, sha256: expected }])
-      await cli('run', 'download', id, 'make', 'é 1.bin', '--force')
-      expect(sha256(fs.readFileSync(path.join(cluster.dir, 'é 1.bin')))).toBe(expected)
-      await waitFor('the directories to go', () => isGone(/steps\/\w\/./))
-      await api(n3, `DELETE /v1/runs/${id}`)
-      await waitFor('the copies to go', () => isGone(new RegExp(expected)))
-    },
-  )
+  ])('move from step.%s on one node to step.%s on another, and go with their run', async (from, to) => {
+    const { id, steps, error } = await run({
+      make: write(`\${{ step.${from} }}/é 1.bin`, ['é 1.bin'], 3_000_000),
+      use: hash(`\${{ step.${to} + "/input" }}`, { input: "${{ steps.make.files['é 1.bin'] }}" }),
+    })
+    expect(error).toBeUndefined()
+    const expected = steps.make.output.sha256
+    expect(steps.use.output.sha256).toBe(expected)
+    expect(steps.make.files).toMatchObject([{ name: 'é 1.bin', bytes: 3_000_000, sha256: expected }])
+    await cli('run', 'download', id, 'make', 'é 1.bin', '--force')
+    expect(sha256(fs.readFileSync(path.join(cluster.dir, 'é 1.bin')))).toBe(expected)
+    await waitFor('the directories to go', () => isGone(/steps\/\w\/./))
+    await api(n3, `DELETE /v1/runs/${id}`)
+    await waitFor('the copies to go', () => isGone(new RegExp(expected)))
+  })
 
   it('pass through items and child workflows, but not to an unrelated run', async () => {
     const use = hash('${{ step.dir }}/y.csv', '${{ inputs.files }}')
@@ -88,46 +84,36 @@ describe('workflow files', { timeout: 120_000 }, () => {
     })
   })
 
-  it(
-    'keep the result and the misnamed file when an output is missing, and compensate the call',
-    { tags: ['soak'] },
-    async () => {
-      const compensate = {
-        tool: 'a__write',
-        arguments: { to: path.join(cluster.dir, 'undone'), bytes: '${{ size(output.sha256) }}' },
-      }
-      const { id, status, error, steps } = await run({
-        make: { ...write('${{ step.dir }}/model.pt', ['model.bin']), retry: { maxAttempts: 3 }, compensate },
-      })
-      expect([status, error.code, steps.make.attempts]).toEqual(['compensated', 'file-missing', 1])
-      expect(error.message).toBe('the tool did not write the output file "model.bin"; kept for download: "model.pt"')
-      expect(sha256(Buffer.from(await (await download(id, 'make', 'model.pt')).arrayBuffer()))).toBe(
-        steps.make.output.sha256,
-      )
-      expect((await download(id, 'make', 'model.bin')).status).toBe(404)
-    },
-  )
+  it('keep the result and the misnamed file when an output is missing, and compensate the call', async () => {
+    const compensate = {
+      tool: 'a__write',
+      arguments: { to: path.join(cluster.dir, 'undone'), bytes: '${{ size(output.sha256) }}' },
+    }
+    const { id, status, error, steps } = await run({
+      make: { ...write('${{ step.dir }}/model.pt', ['model.bin']), retry: { maxAttempts: 3 }, compensate },
+    })
+    expect([status, error.code, steps.make.attempts]).toEqual(['compensated', 'file-missing', 1])
+    expect(error.message).toBe('the tool did not write the output file "model.bin"; kept for download: "model.pt"')
+    expect(sha256(Buffer.from(await (await download(id, 'make', 'model.pt')).arrayBuffer()))).toBe(
+      steps.make.output.sha256,
+    )
+    expect((await download(id, 'make', 'model.bin')).status).toBe(404)
+  })
 
-  it(
-    'refuse a name that leaves the directory, and a transformed step.dir, before the call',
-    { tags: ['soak'] },
-    async () => {
-      for (const name of ['../x', '/etc/x', '..', 'a\\b', '']) {
-        await expect(start({ make: write('${{ step.dir }}/x', [name]) })).rejects.toThrow(
-          "directly in the step's directory",
-        )
-        const { error, steps } = await run({ make: write('${{ step.dir }}/x', ['${{ inputs.name }}']) }, { name })
-        expect([error.code, steps.make.attempts]).toEqual(['bad-value', 0])
-      }
-      await expect(start({ make: write('x', ['x']) })).rejects.toThrow('pass it step.dir or step.url')
-      await expect(start({ make: write('${{ step.path }}', ['x']) })).rejects.toThrow('step.dir or step.url')
-      expect((await run({ make: write('${{ step.dir.upperAscii() }}', []) })).error.message).toContain(
-        'not transformed',
+  it('refuse a name that leaves the directory, and a transformed step.dir, before the call', async () => {
+    for (const name of ['../x', '/etc/x', '..', 'a\\b', '']) {
+      await expect(start({ make: write('${{ step.dir }}/x', [name]) })).rejects.toThrow(
+        "directly in the step's directory",
       )
-    },
-  )
+      const { error, steps } = await run({ make: write('${{ step.dir }}/x', ['${{ inputs.name }}']) }, { name })
+      expect([error.code, steps.make.attempts]).toEqual(['bad-value', 0])
+    }
+    await expect(start({ make: write('x', ['x']) })).rejects.toThrow('pass it step.dir or step.url')
+    await expect(start({ make: write('${{ step.path }}', ['x']) })).rejects.toThrow('step.dir or step.url')
+    expect((await run({ make: write('${{ step.dir.upperAscii() }}', []) })).error.message).toContain('not transformed')
+  })
 
-  it('share one directory among the polls of a step, and are stored after the last', { tags: ['soak'] }, async () => {
+  it('share one directory among the polls of a step, and are stored after the last', async () => {
     const until = { condition: 'output.bytes == 3', intervalMs: 10 }
     const { id, steps } = await run({
       job: { tool: 'a__append', arguments: { to: '${{ step.dir }}/log' }, until, files: { out: ['log'] } },
@@ -154,7 +140,7 @@ describe('workflow files', { timeout: 120_000 }, () => {
     expect(await (await download(id, 'hold', 'out')).text()).toBe('second')
   })
 
-  it('are in backups, and outlive the node that wrote them', { tags: ['soak'] }, async () => {
+  it('are in backups, and outlive the node that wrote them', async () => {
     const id = await start({
       make: write('${{ step.dir }}/data', ['data'], 5_000_000),
       gate: { approval: {}, dependsOn: ['make'] },

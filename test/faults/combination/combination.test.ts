@@ -15,14 +15,13 @@ import { spawnSync } from 'node:child_process'
 import { expect, it, vi } from 'vitest'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { releasedBuild } from '../../../scripts/lib/released-build.ts'
-import { bySuite } from '../../suite.ts'
 import { play } from './run.ts'
 import { releasedOptions, scenarioOf } from './scenario.ts'
 import { parseSeeds, replayedSeeds } from '../../seeds.ts'
 
 // Seeds 28 and 72 have a kill and a sandbox, which the cluster simulator can only imitate.
 const { COMBINATION_RELEASE, COMBINATION_SHRINK } = process.env
-const seeds = replayedSeeds ?? parseSeeds(bySuite('28', '1-50,72'))
+const seeds = replayedSeeds ?? parseSeeds('28')
 const cli = COMBINATION_RELEASE ? (await releasedBuild({ commit: COMBINATION_RELEASE })).cli : builtCli
 const canSandbox = spawnSync('bwrap', ['--unshare-all', '--ro-bind', '/', '/', 'true']).status === 0
 

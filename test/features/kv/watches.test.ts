@@ -8,7 +8,7 @@ import { OperatingError } from '../../../src/model/operating-error.ts'
 import { collectGarbage } from '../../collect-garbage.ts'
 import { waitFor } from '../../wait.ts'
 import { wildcardMatcher } from '../../../src/std/text/wildcard.ts'
-import { bySuite } from '../../suite.ts'
+import { scaled } from '../../scale.ts'
 
 const put = (key: string, revision: number, value = '1'): KvEvent => ({
   kind: 'put',
@@ -51,7 +51,7 @@ describe('the pattern of a watch', () => {
         const expression = new RegExp(`^${pattern.replaceAll('*', '.*')}$`, 's')
         expect(wildcardMatcher(pattern)(key)).toBe(expression.test(key))
       }),
-      { numRuns: bySuite(750, 3000) },
+      { numRuns: scaled(750) },
     )
   })
 })
@@ -191,7 +191,7 @@ describe('a watch of keys', () => {
         }
         expect(told).toEqual(expected)
       }),
-      { numRuns: bySuite(75, 300) },
+      { numRuns: scaled(75) },
     )
   })
 })

@@ -9,11 +9,11 @@ import { compileExpression } from '../../../src/expressions/expression.ts'
 import { libraryCosts, overloads } from '../../../src/expressions/functions/table.ts'
 import { parseExact, stringifyExact } from '../../../src/std/json/exact-json.ts'
 import { sameValue } from '../../../src/std/same-value.ts'
-import { bySuite } from '../../suite.ts'
+import { scaled } from '../../scale.ts'
 import { expensiveExpressions, expensiveVariables } from '../../expressions/expensive.ts'
 
 const evaluate = (source, variables) => compileExpression(source).evaluate(variables)
-const seeded = { seed: 32, numRuns: bySuite(100, 20_000) }
+const seeded = { seed: 32, numRuns: scaled(100) }
 
 describe('the cost of expressions', () => {
   const x = expensiveVariables()
@@ -25,9 +25,7 @@ describe('the cost of expressions', () => {
   })
 
   it.each(Object.entries(expensiveExpressions))('stops %s at a limit', (_, source) => {
-    expect(() => compileExpression(source).evaluate({ x }, new CostBudget(bySuite(400_000, undefined)))).toThrow(
-      /limit of/,
-    )
+    expect(() => compileExpression(source).evaluate({ x }, new CostBudget())).toThrow(/limit of/)
   })
 
   it('charges searches for what they read again, and only those', () => {

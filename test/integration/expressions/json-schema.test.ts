@@ -2,7 +2,7 @@ import { Ajv2020 } from 'ajv/dist/2020.js'
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { compileSchema } from '../../../src/expressions/json-schema.ts'
-import { bySuite } from '../../suite.ts'
+import { scaled } from '../../scale.ts'
 
 const times = (count, make) => Array.from({ length: count }, (_, index) => make(index))
 const check = (schema, value) => compileSchema(schema, 'inputs')(value)
@@ -96,7 +96,7 @@ describe('schema validation', () => {
         }
         expect(values.map(accepts)).toEqual(values.map((each) => expected(each)))
       }),
-      { seed: 32, numRuns: bySuite(100, 3000) },
+      { seed: 32, numRuns: scaled(100) },
     )
   })
 })

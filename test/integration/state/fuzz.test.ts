@@ -9,7 +9,7 @@ import { ClusterState } from '../../../src/features/cluster-state/state.ts'
 import { Random } from '../../../src/std/random.ts'
 import { mutate } from '../../net/wire/mutate.ts'
 import { anyEnvelope, anyLog, sessionIdOf } from '../../state/arbitrary.ts'
-import { bySuite } from '../../suite.ts'
+import { scaled } from '../../scale.ts'
 import { seedOr } from '../../seeds.ts'
 
 // Any log entry or snapshot is either decoded or reported as malformed, identically on every node. Set `TEST_SEED` and
@@ -90,7 +90,7 @@ describe('fuzzed commands', () => {
         if ('malformed' in found) expectSentence(found, bytes)
         expect(decodeCommand(encodeCommand(envelope))).toEqual(envelope)
       }),
-      { numRuns: bySuite(500, 2000), seed },
+      { numRuns: scaled(500), seed },
     )
   })
 
@@ -174,7 +174,7 @@ describe('fuzzed snapshots', () => {
         if ('malformed' in image) expectSentence(image, bytes)
         else expectWhole(image, bytes)
       }),
-      { numRuns: bySuite(750, 3000), seed },
+      { numRuns: scaled(750), seed },
     )
   })
 

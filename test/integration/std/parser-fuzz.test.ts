@@ -1,7 +1,4 @@
-/**
- * Damages valid input at random. Each parser must give a result or its own kind of refusal. The soak suite runs far
- * more rounds.
- */
+/** Damages valid input at random. Each parser must give a result or its own kind of refusal. */
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { stringify as toYaml } from 'yaml'
@@ -18,9 +15,9 @@ import { exceededLimit } from '../../../src/std/json/json-budget.ts'
 import { normalizedJson } from '../../../src/std/json/json-normalize.ts'
 import { isJson } from '../../../src/std/json/json-syntax.ts'
 import { Random } from '../../../src/std/random.ts'
-import { bySuite } from '../../suite.ts'
+import { scaled } from '../../scale.ts'
 
-const rounds = bySuite(300, 20_000)
+const rounds = scaled(300)
 const fragments = [
   ...Array.from('{}[]()"\'\\,:.-+*?&!|#%0 \n\t\0é😀'),
   '${{',
@@ -143,6 +140,6 @@ it('reads any value back from YAML and JSON', async () => {
       for (const written of [toYaml({ inner }, { defaultStringType: 'QUOTE_DOUBLE' }), JSON.stringify({ inner })])
         expect(parseDocument(written)).toMatchObject({ value: { inner }, problems: [] })
     }),
-    { seed: 32, numRuns: bySuite(100, 3000) },
+    { seed: 32, numRuns: scaled(100) },
   )
 })

@@ -11,7 +11,7 @@ import { expect, it, vi } from 'vitest'
 import { buildCatalog } from '../../../src/mcp/routing/catalog.ts'
 import { repairEntry } from '../../../src/mcp/routing/entry-repair.ts'
 import { offer, replica, tools } from './replicas.ts'
-import { bySuite } from '../../suite.ts'
+import { scaled } from '../../scale.ts'
 
 const repaired = (list, entry) => JSON.parse(repairEntry(list, entry, JSON.stringify(entry)).text)
 const catalogOf = (...offers) =>
@@ -46,7 +46,7 @@ it.each([
     fc.property(jumble(keys, ['object', 'user'], 8), (members) => {
       expect(schema.safeParse(repaired(list, { ...members, [naming]: 'x' })).error).toBeUndefined()
     }),
-    { seed: 1, numRuns: bySuite(250, 1000) },
+    { seed: 1, numRuns: scaled(250) },
   )
 })
 
@@ -61,7 +61,7 @@ it('the official client compiles any outputSchema that is kept', async () => {
       const { outputSchema } = repaired('tools', toolWith({ properties: { a } }))
       expect(() => outputSchema && validator.getValidator(outputSchema)).not.toThrow()
     }),
-    { seed: 1, numRuns: bySuite(750, 3000) },
+    { seed: 1, numRuns: scaled(750) },
   )
   warn.mockRestore()
 })

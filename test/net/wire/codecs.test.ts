@@ -33,7 +33,7 @@ import {
   saidWord,
   snapshotMessage,
 } from './arbitraries.ts'
-import { bySuite } from '../../suite.ts'
+import { scaled } from '../../scale.ts'
 
 const seqs = fc.nat(2 ** 32 - 1)
 
@@ -91,7 +91,7 @@ describe.each(Object.entries(families))('%s messages', (_, { any, encode, decode
         const { type, payload } = encode(message)
         expect(plain(decode(type, payload))).toEqual(plain(message))
       }),
-      { numRuns: bySuite(50, 200) },
+      { numRuns: scaled(50) },
     )
   })
 
@@ -101,7 +101,7 @@ describe.each(Object.entries(families))('%s messages', (_, { any, encode, decode
         const damaged = change(encodeFrame({ ...encode(message), seq }))
         expect(decodeFrame(damaged)).toHaveProperty('malformed')
       }),
-      { numRuns: bySuite(100, 400) },
+      { numRuns: scaled(100) },
     )
   })
 
@@ -111,7 +111,7 @@ describe.each(Object.entries(families))('%s messages', (_, { any, encode, decode
         const { type, payload } = encode(message)
         expect(decode(type, change(payload))).toBeTypeOf('object')
       }),
-      { numRuns: bySuite(150, 600) },
+      { numRuns: scaled(150) },
     )
   })
 
@@ -122,7 +122,7 @@ describe.each(Object.entries(families))('%s messages', (_, { any, encode, decode
         expect(decodeFrame(payload)).toBeTypeOf('object')
         expect(decodeHandshakeMessage(type, payload)).toBeTypeOf('object')
       }),
-      { numRuns: bySuite(150, 600) },
+      { numRuns: scaled(150) },
     )
   })
 

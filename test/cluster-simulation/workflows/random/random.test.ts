@@ -3,8 +3,7 @@
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { definitionJsonSchema } from '../../../../src/features/workflows/definition/schema.ts'
 import { stepsOf } from '../../../../src/features/workflows/definition/uses.ts'
-import { replayedSeeds, seedsOf } from '../../../seeds.ts'
-import { byTier } from '../../../suite.ts'
+import { areSeedsUsual, seedsOf } from '../../../seeds.ts'
 import { limits } from '../../world/cluster.ts'
 import { startWorkflows } from '../workflow-cluster.ts'
 import { Choices } from './choices.ts'
@@ -13,7 +12,7 @@ import { commands } from './operator.ts'
 import { faults, play, refusals } from './play.ts'
 import { guardHabits, habits, valueBytes } from './servers.ts'
 
-const seeds = seedsOf(byTier(3, 150, 2000))
+const seeds = seedsOf(150)
 const reached = new Map<string, number>()
 
 /** An entry also covers the keys below it. */
@@ -75,7 +74,7 @@ it.each(seeds)('repeats no write, and drops no item without a report (seed %i)',
   expect(violations.length, violations.length > 0 ? story() : '').toBe(0)
 })
 
-it.runIf(seeds.length >= 150 && !replayedSeeds)('reaches every habit, command, fault and ending', () => {
+it.runIf(areSeedsUsual)('reaches every habit, command, fault and ending', () => {
   const endings = ['succeeded', 'failed', 'compensated', 'compensation-failed', 'cancelled'].map((end) => `run ${end}`)
   const named = Object.keys({ ...habits, ...commands, ...refusals })
   const wanted = [...named, ...guardHabits, ...faults, ...endings, 'failed key', 'marker']

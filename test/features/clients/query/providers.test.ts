@@ -10,7 +10,7 @@ import { realClock } from '../../../../src/std/clock.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'
 import { calls, says, startModelEndpoint } from './model-endpoint.ts'
 import { providers } from './providers.ts'
-import { bySuite } from '../../../suite.ts'
+import { scaled } from '../../../scale.ts'
 
 const names = Object.keys(providers)
 const endpoints = Object.fromEntries(
@@ -104,7 +104,7 @@ it('adapts any schema so that every provider accepts it', async () => {
     const body = { messages: [], tools: [{ function: { name: 'f', parameters } }] }
     expect(names.map((name) => providers[name].problemOf(body)).filter(Boolean)).toEqual([])
   })
-  await fc.assert(property, { seed: 39, numRuns: bySuite(75, 300) })
+  await fc.assert(property, { seed: 39, numRuns: scaled(75) })
 })
 
 it('keeps what the model needs to know in the adapted schema', () => {

@@ -14,7 +14,7 @@ import { loadConfig } from '../../../../src/config/load.ts'
 import { nodeFileText } from '../../../../src/features/cluster/enrolment/node-file.ts'
 import { machineKeyName } from '../../../../src/model/identity/machine-key.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
-import { bySuite } from '../../../suite.ts'
+import { scaled } from '../../../scale.ts'
 
 /** What `check` makes of the inputs that it does not refuse. */
 const accepted = (inputs, check) =>
@@ -73,7 +73,7 @@ it('writes a file that loads with the same values, for any flags that join accep
       expect(config.node.labels).toEqual(labels)
     }
   })
-  await fc.assert(property, { seed: 1, numRuns: bySuite(200, 2000) })
+  await fc.assert(property, { seed: 1, numRuns: scaled(200) })
 })
 
 it('accepts the labels that people write', () => {

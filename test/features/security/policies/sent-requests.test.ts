@@ -14,7 +14,7 @@ import { methodTools } from '../../../../src/mcp/upstream/api/method-tools.ts'
 import { operationTools } from '../../../../src/mcp/upstream/api/operation-tools.ts'
 import { RequestRules } from '../../../../src/mcp/upstream/api/request-rules.ts'
 import { joinPairs } from '../../../../src/mcp/upstream/api/values.ts'
-import { bySuite } from '../../../suite.ts'
+import { scaled } from '../../../scale.ts'
 import { tableOf } from '../../../integration/mcp/upstream/api/api-under-test.ts'
 
 const urlEncoded = 'application/x-www-form-urlencoded'
@@ -259,6 +259,6 @@ it.each(Object.entries(spellings))('denies exactly the requests with the forbidd
       if (isHarmless) reached.add('deny')
     }
   })
-  await fc.assert(property, { numRuns: bySuite(40, 2000) })
+  await fc.assert(property, { numRuns: scaled(40) })
   expect(reached).toEqual(new Set(['deny', 'none']))
 })

@@ -1,6 +1,6 @@
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { bySuite } from '../../../suite.ts'
+import { scaled } from '../../../scale.ts'
 import { Autopilot } from '../../../../src/cluster/autopilot/autopilot.ts'
 import { votersLeftMin } from '../../../../src/cluster/autopilot/limits.ts'
 import type { Decision, Verdict } from '../../../../src/cluster/autopilot/observation.ts'
@@ -176,7 +176,7 @@ describe('for any cluster history, autopilot', () => {
           expect(voterTarget).toBeGreaterThanOrEqual(present)
         }
       }),
-      { numRuns: bySuite(200, 600) },
+      { numRuns: scaled(200) },
     )
   })
 
@@ -200,7 +200,7 @@ describe('for any cluster history, autopilot', () => {
         const isStuck = voters.length === votersLeftMin && couldVote.length === 0
         expect(isStuck || !voters.some((voter) => world.isDead(voter)), 'a dead voter stays').toBe(true)
       }),
-      { numRuns: bySuite(150, 400) },
+      { numRuns: scaled(150) },
     )
   })
 })

@@ -2,7 +2,11 @@ import { mkdtemp, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterEach, describe, expect, it } from 'vitest'
-import type { ConsensusCounters, ConsensusOptions, QuarantineStatus } from '../../../../src/cluster/consensus/consensus.ts'
+import type {
+  ConsensusCounters,
+  ConsensusOptions,
+  QuarantineStatus,
+} from '../../../../src/cluster/consensus/consensus.ts'
 import type { RaftStatus } from '../../../../src/cluster/raft/effects.ts'
 import { LevelLogStore } from '../../../../src/cluster/storage/level-log-store.ts'
 import { SnapshotFileStore } from '../../../../src/cluster/storage/snapshot-file-store.ts'

@@ -13,7 +13,14 @@ import { useVirtualTime } from '../../../virtual-time.ts'
 import { waitFor } from '../../../wait.ts'
 import { Hub } from '../../../cluster/consensus/hub.ts'
 import { LoopCluster, stopClusters } from '../../../cluster/consensus/loop-cluster.ts'
-import { consensusOptions, introduce, leaderOf, propose, startNode, write } from '../../../cluster/consensus/test-cluster.ts'
+import {
+  consensusOptions,
+  introduce,
+  leaderOf,
+  propose,
+  startNode,
+  write,
+} from '../../../cluster/consensus/test-cluster.ts'
 import type { LoopNode } from '../../../cluster/consensus/test-cluster.ts'
 
 const [n1, n2, n3, n4] = ['n1', 'n2', 'n3', 'n4'] as [NodeId, NodeId, NodeId, NodeId]

@@ -17,7 +17,14 @@ import { crc32 } from '../../../../src/std/hash.ts'
 import type { NodeId, ProposalId } from '../../../../src/model/ids.ts'
 import { entry } from '../../../fixtures/log-batches.ts'
 import { waitFor } from '../../../wait.ts'
-import { Recorder, consensusOptions, introduce, leaderOf, propose, write } from '../../../cluster/consensus/test-cluster.ts'
+import {
+  Recorder,
+  consensusOptions,
+  introduce,
+  leaderOf,
+  propose,
+  write,
+} from '../../../cluster/consensus/test-cluster.ts'
 import type { TestNode } from '../../../cluster/consensus/test-cluster.ts'
 import { recordDuration } from '../../../durations.ts'
 

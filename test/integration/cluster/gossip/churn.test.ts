@@ -1,14 +1,13 @@
 import { describe, expect, it } from 'vitest'
 import { Sim, nodeId } from '../../../cluster/gossip/sim.ts'
 import { agreementBoundMs, play } from '../../../cluster/gossip/sim-plan.ts'
-import { bySuite } from '../../../suite.ts'
 
-describe('while nodes join, leave and are removed under seeded faults', { tags: ['soak'] }, () => {
+describe('while nodes join, leave and are removed under seeded faults', () => {
   it.each([
     { nodes: 3, seeds: 30, faultsMs: 60_000 },
     { nodes: 5, seeds: 20, faultsMs: 60_000 },
     { nodes: 25, seeds: 1, faultsMs: 60_000 },
-    ...bySuite([], [{ nodes: 100, seeds: 1, faultsMs: 10_000 }]),
+    { nodes: 100, seeds: 1, faultsMs: 10_000 },
   ])('invariants hold and views converge, starting with $nodes nodes ($seeds seeds)', (life) => {
     const { nodes, seeds, faultsMs } = life
     const happened = { joined: 0, gone: 0 }

@@ -1,7 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { Sim, nodeId } from '../../../cluster/gossip/sim.ts'
 import { agreementBoundMs, play } from '../../../cluster/gossip/sim-plan.ts'
-import { bySuite } from '../../../suite.ts'
 
 /** Milliseconds until all live nodes agree. Throws if they do not. */
 function agree(sim: Sim): number {
@@ -20,7 +19,7 @@ describe('invariants hold under seeded faults, and views converge on a healthy n
     { nodes: 3, seeds: 40, faultsMs: 60_000 },
     { nodes: 5, seeds: 30, faultsMs: 60_000 },
     { nodes: 25, seeds: 3, faultsMs: 60_000 },
-    ...bySuite([], [{ nodes: 100, seeds: 1, faultsMs: 20_000 }]),
+    { nodes: 100, seeds: 1, faultsMs: 20_000 },
   ])('with $nodes nodes ($seeds seeds)', ({ nodes, seeds, faultsMs }) => {
     for (let seed = 1; seed <= seeds; seed += 1) {
       const { agreedMs, sim } = play({ seed, nodes, faultsMs })

@@ -1,10 +1,9 @@
 import { describe, expect, it } from 'vitest'
 import { runChaos } from '../../../cluster/raft/chaos.ts'
 import type { ChaosOutcome } from '../../../cluster/raft/chaos.ts'
-import { bySuite } from '../../../suite.ts'
-import { replayedSeeds, seedsOf } from '../../../seeds.ts'
+import { areSeedsUsual, seedsOf } from '../../../seeds.ts'
 
-const seeds = seedsOf(bySuite(200, 1000))
+const seeds = seedsOf(200)
 const actions = 2_000
 
 describe('random cluster runs', () => {
@@ -36,8 +35,8 @@ describe('random cluster runs', () => {
       expect(total.committed / seeds.length).toBeGreaterThan(5)
       expect(total.terms / seeds.length).toBeGreaterThan(2)
       const rare = Object.entries(total).filter(([, times]) => times < seeds.length / 10)
-      expect(replayedSeeds === undefined ? rare : []).toEqual([])
-      if (replayedSeeds !== undefined) console.log(total)
+      expect(areSeedsUsual ? rare : []).toEqual([])
+      if (!areSeedsUsual) console.log(total)
     },
     300_000 + 50 * seeds.length,
   )

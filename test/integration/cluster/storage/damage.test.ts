@@ -214,7 +214,7 @@ describe('a corrupt data directory', () => {
 
   it(
     'never silently loses a durable entry, whichever byte of whichever file is hit',
-    { tags: ['soak'], timeout: 600_000 },
+    { timeout: 600_000 },
     async () => {
       const outcomes = { sound: 0, damage: 0 }
       for (const { what, file, harm } of await harms(whole, 3)) {

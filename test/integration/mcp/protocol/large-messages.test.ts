@@ -13,7 +13,7 @@ import { LineSplitter } from '../../../../src/process/child/line-splitter.ts'
 import { JsonScanner } from '../../../../src/std/json/json-scanner.ts'
 import { KnownSecrets } from '../../../../src/std/log/known-secrets.ts'
 import { Random } from '../../../../src/std/random.ts'
-import { bySuite } from '../../../suite.ts'
+import { scaled } from '../../../scale.ts'
 
 const secret = 'sk-a-long-secret-0123456789'
 const secrets = new KnownSecrets([secret])
@@ -239,7 +239,7 @@ describe.each(Object.entries(transports))('over %s', (_, transport) => {
 })
 
 it('the scanner accepts exactly the objects that JSON.parse does, in chunks of any size', () => {
-  const count = bySuite(6000, 30_000)
+  const count = scaled(6000)
   let accepted = 0
   const misjudged = []
   for (let seed = 1; seed <= count; seed += 1) {

@@ -42,13 +42,13 @@ import {
   snapshotMessage,
 } from '../../../net/wire/arbitraries.ts'
 import { mutate } from '../../../net/wire/mutate.ts'
-import { bySuite } from '../../../suite.ts'
+import { scaled } from '../../../scale.ts'
 import { seedOr } from '../../../seeds.ts'
 
 // Any input is either decoded or reported as malformed, in time and memory proportional to its size. Set `TEST_SEED`
 // and `FUZZ_ROUNDS` to search further.
 const seed = seedOr(1)
-const rounds = Number(process.env['FUZZ_ROUNDS'] ?? bySuite(500, 20_000))
+const rounds = Number(process.env['FUZZ_ROUNDS'] ?? scaled(500))
 
 /** Tolerance for garbage collection and machine load. Quadratic time would be 16 times worse. */
 const slack = 8
@@ -231,7 +231,7 @@ describe('a payload', () => {
         expect(cut.length).toBeLessThanOrEqual(charsMax)
         expect(unpack(pack([cut, text.replaceAll(/\p{Cs}/gu, '?')]))).toEqual([cut, text.replaceAll(/\p{Cs}/gu, '?')])
       }),
-      { seed, numRuns: bySuite(400, 2000) },
+      { seed, numRuns: scaled(400) },
     )
   })
 

@@ -1,12 +1,18 @@
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { checkValue, exceededLimit, jsonBudget, measureJson, stringifyJson } from '../../../../src/std/json/json-budget.ts'
+import {
+  checkValue,
+  exceededLimit,
+  jsonBudget,
+  measureJson,
+  stringifyJson,
+} from '../../../../src/std/json/json-budget.ts'
 import { jsonIdentity } from '../../../../src/std/json/json-identity.ts'
 import { jsonWidth } from '../../../../src/std/json/json-text.ts'
 import { shapes } from '../../../fixtures/json-shapes.mjs'
-import { bySuite } from '../../../suite.ts'
+import { scaled } from '../../../scale.ts'
 
-const seeded = { seed: 32, numRuns: bySuite(500, 20_000) }
+const seeded = { seed: 32, numRuns: scaled(500) }
 const json = fc.jsonValue({ maxDepth: 4, stringUnit: 'binary' }).map((value) => JSON.parse(JSON.stringify(value)))
 const partsOf = (value) => (typeof value === 'object' && value !== null ? Object.values(value) : null)
 const countOf = (value) => 1 + (partsOf(value) ?? []).reduce((sum, part) => sum + countOf(part), 0)

@@ -1,6 +1,6 @@
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { bySuite } from '../../../suite.ts'
+import { scaled } from '../../../scale.ts'
 import { isJson } from '../../../../src/std/json/json-syntax.ts'
 import { collectionsOf } from '../../../std/collections.ts'
 
@@ -26,7 +26,7 @@ describe('isJson', () => {
       fc.property(texts, (text) => {
         expect(isJson(text)).toBe(isParsed(text))
       }),
-      { numRuns: bySuite(4000, 20_000) },
+      { numRuns: scaled(4000) },
     )
   })
 
@@ -44,7 +44,7 @@ describe('isJson', () => {
         const changed = text.slice(0, from) + added + text.slice(from + removed)
         expect(isJson(changed)).toBe(isParsed(changed))
       }),
-      { numRuns: bySuite(2000, 10_000) },
+      { numRuns: scaled(2000) },
     )
   })
 

@@ -12,7 +12,10 @@ import {
   revisionGap,
 } from '../../../../../src/features/cluster/backup/bootstrap-files.ts'
 import type { Founding } from '../../../../../src/features/cluster/backup/bootstrap-files.ts'
-import { readMembership, writeMembership } from '../../../../../src/features/cluster/membership/joining/membership-file.ts'
+import {
+  readMembership,
+  writeMembership,
+} from '../../../../../src/features/cluster/membership/joining/membership-file.ts'
 import { readSnapshotFile } from '../../../../../src/features/cluster/backup/snapshot-file.ts'
 import { decodeSnapshot } from '../../../../../src/features/cluster-state/snapshot.ts'
 import type { StateImage } from '../../../../../src/features/cluster-state/snapshot.ts'

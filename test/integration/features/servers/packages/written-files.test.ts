@@ -4,7 +4,6 @@ import path from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { Random } from '../../../../../src/std/random.ts'
 import { seedsOf } from '../../../../seeds.ts'
-import { bySuite } from '../../../../suite.ts'
 import { bytesMax, LaunchBed, type Version } from '../../../../features/servers/packages/launch-bed.ts'
 
 const memory = 'node_modules/@scope/memory'
@@ -53,82 +52,78 @@ describe('a generated history', () => {
     { own: '.', version: python },
   ]
 
-  it.each(seedsOf(bySuite(42, 1750)))(
-    'loses no write without a warning: seed %i',
-    { timeout: 60_000 },
-    async (seed) => {
-      const random = new Random(seed)
-      const pick = <Item>(items: readonly Item[]): Item => items[random.uint32() % items.length]
-      const { own, version: first, isOwnInstalled } = servers[seed % servers.length]
-      const inOwn = ['own.db', 'data/deep.db', 'seed.json'].map((file) => path.join(own, file))
-      const inModules = ['node_modules/store/store.db', `${memory}/node_modules/nested/nested.db`]
-      const places = [...inOwn, ...(first === python ? [`${site}/store/store.db`] : inModules)]
-      const withOwn = (version: Version, files: object): Version =>
-        isOwnInstalled ? { ...version, dependencies: { ...version.dependencies, ...files } } : withFiles(version, files)
-      const plain = withOwn(first, { [inOwn[2]]: 'seed' })
-      const large = { [path.join(own, 'bundle')]: 'x'.repeat(bytesMax * 2) }
-      const nextVersion = (step: number): Version => {
-        const files = pick([
-          { [path.join(own, 'new.js')]: `code ${step}` },
-          { [inOwn[2]]: `seed ${step}` },
-          { [path.join(own, 'data')]: 'a file' },
-          { [inOwn[0]]: 'from a test run' },
-          { [path.join(own, 'bundle')]: 'x'.repeat(bytesMax * 0.4) },
-          large,
-          workspaceLink,
-          {},
-        ])
-        const next = withOwn(plain, files)
-        const upgraded = next.dependencies && pick([{}, { [`${path.dirname(places[3])}/new`]: `code ${step}` }])
-        return { ...next, dependencies: upgraded && { ...next.dependencies, ...upgraded }, env: pick([{}, told]) }
-      }
+  it.each(seedsOf(42))('loses no write without a warning: seed %i', { timeout: 60_000 }, async (seed) => {
+    const random = new Random(seed)
+    const pick = <Item>(items: readonly Item[]): Item => items[random.uint32() % items.length]
+    const { own, version: first, isOwnInstalled } = servers[seed % servers.length]
+    const inOwn = ['own.db', 'data/deep.db', 'seed.json'].map((file) => path.join(own, file))
+    const inModules = ['node_modules/store/store.db', `${memory}/node_modules/nested/nested.db`]
+    const places = [...inOwn, ...(first === python ? [`${site}/store/store.db`] : inModules)]
+    const withOwn = (version: Version, files: object): Version =>
+      isOwnInstalled ? { ...version, dependencies: { ...version.dependencies, ...files } } : withFiles(version, files)
+    const plain = withOwn(first, { [inOwn[2]]: 'seed' })
+    const large = { [path.join(own, 'bundle')]: 'x'.repeat(bytesMax * 2) }
+    const nextVersion = (step: number): Version => {
+      const files = pick([
+        { [path.join(own, 'new.js')]: `code ${step}` },
+        { [inOwn[2]]: `seed ${step}` },
+        { [path.join(own, 'data')]: 'a file' },
+        { [inOwn[0]]: 'from a test run' },
+        { [path.join(own, 'bundle')]: 'x'.repeat(bytesMax * 0.4) },
+        large,
+        workspaceLink,
+        {},
+      ])
+      const next = withOwn(plain, files)
+      const upgraded = next.dependencies && pick([{}, { [`${path.dirname(places[3])}/new`]: `code ${step}` }])
+      return { ...next, dependencies: upgraded && { ...next.dependencies, ...upgraded }, env: pick([{}, told]) }
+    }
 
-      const bed = new LaunchBed()
-      bed.storesModules = pick([false, true, true])
-      const versions = [pick([plain, plain, plain, nextVersion(0)])]
-      const written = new Map<string, string>()
-      const history: string[] = []
-      const lost = () => [...written].flatMap(([file, text]) => (bed.read(file) === text ? [] : file))
-      /** Each place has a file name of its own, and a directory that is set aside is named as a whole. */
-      const isNamed = (file: string, names: readonly string[]) =>
-        names.some(
-          (name) => name.includes(path.basename(file)) || (file.includes('data/') && /data\.replaced/.test(name)),
-        )
-      await bed.start(versions[0])
-      for (let step = 1; step <= 10; step += 1) {
-        const current = versions.at(-1)
-        for (const file of [pick(places), pick(places)]) {
-          if (file.includes('data/') && bed.read(path.dirname(file)) !== null) continue
-          bed.write(file, `write ${step}`)
-          written.set(file, `write ${step}`)
-        }
-        const { stray } = await bed.warnings()
-        const event = pick(['move', 'update', 'update', 'failed update', 'rollback', 'restart', 'upgrade'])
-        const next = event === 'rollback' ? pick(versions) : event.endsWith('update') ? nextVersion(step) : current
-        history.push(`${event}: ${Object.keys(next.files).slice(5).join()} ${next.env?.CACHE_DIR ?? ''}`)
-        const planned = await bed.forecast(next)
-        if (event === 'move') bed.move()
-        if (event === 'upgrade') bed.storesModules = true
-        await bed.start(next)
-        if (event === 'failed update') await bed.start(current)
-        else versions.push(next)
-
-        const { hidden, setAside } = await bed.warnings()
-        // Nothing may change if the same version runs on the same node again.
-        const mayLose = ['move', 'update', 'rollback'].includes(event)
-        // The size and the links of a package are known only once it is installed.
-        const directories = setAside.filter((name) => /data\.replaced/.test(name))
-        const names = mayLose
-          ? [...stray, ...planned, ...directories, ...(next.installed || next.dependencies ? hidden : [])]
-          : []
-        expect(
-          lost().filter((file) => !isNamed(file, names)),
-          history.join('\n'),
-        ).toEqual([])
-        for (const file of lost()) written.delete(file)
+    const bed = new LaunchBed()
+    bed.storesModules = pick([false, true, true])
+    const versions = [pick([plain, plain, plain, nextVersion(0)])]
+    const written = new Map<string, string>()
+    const history: string[] = []
+    const lost = () => [...written].flatMap(([file, text]) => (bed.read(file) === text ? [] : file))
+    /** Each place has a file name of its own, and a directory that is set aside is named as a whole. */
+    const isNamed = (file: string, names: readonly string[]) =>
+      names.some(
+        (name) => name.includes(path.basename(file)) || (file.includes('data/') && /data\.replaced/.test(name)),
+      )
+    await bed.start(versions[0])
+    for (let step = 1; step <= 10; step += 1) {
+      const current = versions.at(-1)
+      for (const file of [pick(places), pick(places)]) {
+        if (file.includes('data/') && bed.read(path.dirname(file)) !== null) continue
+        bed.write(file, `write ${step}`)
+        written.set(file, `write ${step}`)
       }
-    },
-  )
+      const { stray } = await bed.warnings()
+      const event = pick(['move', 'update', 'update', 'failed update', 'rollback', 'restart', 'upgrade'])
+      const next = event === 'rollback' ? pick(versions) : event.endsWith('update') ? nextVersion(step) : current
+      history.push(`${event}: ${Object.keys(next.files).slice(5).join()} ${next.env?.CACHE_DIR ?? ''}`)
+      const planned = await bed.forecast(next)
+      if (event === 'move') bed.move()
+      if (event === 'upgrade') bed.storesModules = true
+      await bed.start(next)
+      if (event === 'failed update') await bed.start(current)
+      else versions.push(next)
+
+      const { hidden, setAside } = await bed.warnings()
+      // Nothing may change if the same version runs on the same node again.
+      const mayLose = ['move', 'update', 'rollback'].includes(event)
+      // The size and the links of a package are known only once it is installed.
+      const directories = setAside.filter((name) => /data\.replaced/.test(name))
+      const names = mayLose
+        ? [...stray, ...planned, ...directories, ...(next.installed || next.dependencies ? hidden : [])]
+        : []
+      expect(
+        lost().filter((file) => !isNamed(file, names)),
+        history.join('\n'),
+      ).toEqual([])
+      for (const file of lost()) written.delete(file)
+    }
+  })
 })
 
 describe('an upload whose dependencies the cluster has installed', () => {

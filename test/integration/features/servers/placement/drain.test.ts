@@ -2,7 +2,7 @@ import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { drainHolds, forecastDrain } from '../../../../../src/features/servers/placement/core/drain.ts'
 import { plan } from '../../../../../src/features/servers/placement/core/planner.ts'
-import { bySuite } from '../../../../suite.ts'
+import { scaled } from '../../../../scale.ts'
 
 const server = (name, { on = null as string[] | null, ...rest } = {}) => ({
   name,
@@ -187,7 +187,7 @@ describe('a drain', () => {
           expect(open.flatMap(({ id }) => drainHolds(w, id)).filter(({ isStuck }) => !isStuck)).toEqual([])
         },
       ),
-      { seed: 1, numRuns: bySuite(375, 1500) },
+      { seed: 1, numRuns: scaled(375) },
     )
   })
 })

@@ -13,7 +13,7 @@ import { silentLog } from '../../../../../src/std/log/log.ts'
 import { ManualClock } from '../../../../cluster/consensus/manual-clock.ts'
 import { indexed, member, offer, replica, tools } from '../../../../mcp/routing/replicas.ts'
 import { routingOver } from '../../../../mcp/routing/router-under-test.ts'
-import { bySuite } from '../../../../suite.ts'
+import { scaled } from '../../../../scale.ts'
 
 const [nodes, servers] = [
   ['n1', 'n2', 'n3'],
@@ -110,7 +110,7 @@ it('equals a catalog and a view that are built from scratch, whenever it is read
       }
       for (const [earlier, expected] of snapshots) expect(contentsOf(earlier)).toBe(expected)
     }),
-    { numRuns: bySuite(30, 100) },
+    { numRuns: scaled(30) },
   )
 })
 

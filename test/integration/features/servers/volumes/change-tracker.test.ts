@@ -4,7 +4,10 @@ import path from 'node:path'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { ChangeTracker } from '../../../../../src/features/servers/volumes/change-tracker.ts'
 
-vi.mock('../../../../../src/std/os/process-tree.ts', async (original) => ({ ...(await original()), readProc: () => '20' }))
+vi.mock('../../../../../src/std/os/process-tree.ts', async (original) => ({
+  ...(await original()),
+  readProc: () => '20',
+}))
 
 /** Null where changes cannot be tracked. */
 async function track(files) {

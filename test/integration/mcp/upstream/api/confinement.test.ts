@@ -2,7 +2,7 @@
 import { posix } from 'node:path'
 import * as fc from 'fast-check'
 import { afterAll, expect, it } from 'vitest'
-import { bySuite } from '../../../../suite.ts'
+import { scaled } from '../../../../scale.ts'
 import { linkTo, reply, startApi } from './api-under-test.ts'
 
 const api = await startApi()
@@ -16,7 +16,7 @@ const plain = open()
 const described = open(operations)
 afterAll(() => Promise.all([plain.close(), described.close(), api.stop(), other.stop()]))
 
-const runs = { numRuns: bySuite(400, 5000) }
+const runs = { numRuns: scaled(400) }
 const odd = ['.', '%2e', '%2E%2e', '%252e%252e', '%2F', '%5c', '\\', ';', '%3B', '?', '#', '%', '%25', '%61', '%00']
 const piece = fc.oneof(
   fc.constantFrom('a', 'b', '/', '..', '/../'),
