@@ -116,7 +116,7 @@ export const clusterMutants: readonly Mutant[] = [
     file: 'src/features/security/access/run-bounds.ts',
     search: ' || (workflow !== undefined && this.#ports.stemsFromOneOff(workflow.run))',
     replace: '',
-    within: 'test/cluster-simulation/rights/unmarked-runs.test.ts',
+    within: 'test/cluster-simulation/cluster/older-levels.test.ts#a one-off run from level 4',
   },
   {
     name: 'write-fails-in-a-handover',
