@@ -1,4 +1,5 @@
 import type { LookupFunction } from 'node:net'
+import { interceptors } from 'undici'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { AddressGuard } from '../../std/os/address-guard.ts'
 import { openPool } from './http-pool.ts'
@@ -34,13 +35,15 @@ export async function fetchOnce(url: string | URL, request: SingleRequest): Prom
   for (const each of [timeout, signal]) each?.addEventListener('abort', abort)
   try {
     signal?.throwIfAborted()
-    const response = await pool.request({
-      origin,
-      path: pathname + search,
-      method: body === undefined ? 'GET' : 'POST',
-      headers: { accept: 'application/json', ...headers, 'user-agent': 'quorate' },
-      body: body?.toString() ?? null,
-    })
+    const response = await pool
+      .compose(interceptors.decompress({ maxSize: bytesMax, skipErrorResponses: false }))
+      .request({
+        origin,
+        path: pathname + search,
+        method: body === undefined ? 'GET' : 'POST',
+        headers: { accept: 'application/json', ...headers, 'user-agent': 'quorate' },
+        body: body?.toString() ?? null,
+      })
     response.body.on('error', () => {})
     return new Response(skipsBody ? null : (await response.body.text()) || null, {
       status: response.statusCode,
