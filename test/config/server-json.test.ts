@@ -106,3 +106,101 @@ it('prefers stdio, says which of several packages it took, and takes another by 
   expect(convert(file, { from: 'web' })).toMatchObject({ args: ['-y', 'web@1.2.3'], listen: { port: 1 } })
   expect(() => convert(file, { from: 'oci' })).toThrow('--from must be one of npm, web, pypi')
 })
+
+const named = (name, more = {}) => ({ type: 'named', name, ...more })
+const positional = (value) => ({ type: 'positional', value })
+
+/** `inputs` are like `a=1 a=2`. */
+function commandOf(given, inputs = '') {
+  const pairs = inputs.split(' ').flatMap((each) => (each === '' ? [] : [each.split('=')]))
+  const document = { version: '2.0.0', packages: [given] }
+  const { entry } = entryFromServerJson(document, new Settings('server.json', pairs, []), { provided: [] })
+  return [entry.command, ...entry.args].join(' ')
+}
+
+const withArguments = (...packageArguments) => ({ ...npm, packageArguments })
+const unsafe = named('--unsafe', { format: 'boolean' })
+const mode = named('--mode', { choices: ['read', 'write'] })
+const mount = named('--mount', {
+  isRepeated: true,
+  value: '{from}:{to}',
+  variables: { from: { isRequired: true }, to: { default: '/data' } },
+})
+
+it.each([
+  [unsafe, '', ''],
+  [unsafe, 'unsafe=False', ''],
+  [unsafe, 'unsafe=TRUE', ' --unsafe'],
+  [{ ...unsafe, default: 'False' }, '', ''],
+  [named('--safe', { value: '{on}', variables: { on: { format: 'boolean' } } }), 'on=True', ' --safe true'],
+  [mode, 'mode=read', ' --mode read'],
+  [named('--stdio', { isRequired: true }), 'stdio=', ' --stdio'],
+  [named('--dir', { isRepeated: true }), 'dir=/a dir=/b', ' --dir /a --dir /b'],
+  [{ type: 'positional', valueHint: 'dir', isRepeated: true }, 'dir=/a dir=/b', ' /a /b'],
+  [mount, 'from=/a from=/b', ' --mount /a:/data --mount /b:/data'],
+  [mount, 'from=/a to=/x from=/b to=/y', ' --mount /a:/x --mount /b:/y'],
+])('passes the argument %j with the inputs "%s" as "%s"', (argument, inputs, words) => {
+  expect(commandOf(withArguments(argument), inputs)).toBe(`npx -y @acme/notes@1.2.3${words}`)
+})
+
+it.each([
+  [unsafe, 'unsafe=no', 'unsafe must be true or false'],
+  [unsafe, 'unsafe=0', 'unsafe must be true or false'],
+  [unsafe, 'unsafe=${UNSAFE}', 'unsafe must be true or false'],
+  [{ ...unsafe, default: 'no' }, '', 'unsafe must be true or false'],
+  [mode, 'mode=readonly', 'mode must be one of read, write'],
+  [named('--m', { value: 'x-{mode}', variables: { mode } }), 'mode=all', 'mode must be one of read, write'],
+  [mount, 'from=/a from=/b from=/c to=/x to=/y', 'from and to belong to one argument'],
+])('refuses the argument %j with the inputs "%s"', (argument, inputs, message) => {
+  expect(() => commandOf(withArguments(argument), inputs)).toThrow(message)
+})
+
+it.each([
+  [npm, [named('-y', { isRequired: true })], 'npx -y @acme/notes@1.2.3'],
+  [npm, [named('-y', { default: 'true' }), named('--quiet')], 'npx -y --quiet @acme/notes@1.2.3'],
+  [npm, [named('-y', { value: '@acme/notes' })], 'npx -y @acme/notes@1.2.3'],
+  [npm, ['npx', '-y', '@acme/notes@latest', '--read-only'].map(positional), 'npx -y @acme/notes@1.2.3 --read-only'],
+  [npm, [named('-p', { value: '@acme/notes' }), positional('notes-mcp')], 'npx -y -p @acme/notes@1.2.3 notes-mcp'],
+  [npm, [positional('--package=@acme/notes')], 'npx -y @acme/notes@1.2.3'],
+  [pypi, [named('--python', { value: '3.13' }), named('--with')], 'uvx --python 3.13 notes@2.0.0'],
+  [pypi, [named('--from', { value: 'Notes[mcp]>=1' })], 'uvx notes[mcp]@2.0.0'],
+  [pypi, ['--from', 'notes[mcp]', 'notes-mcp', 'serve'].map(positional), 'uvx --from notes[mcp]@2.0.0 notes-mcp serve'],
+  [
+    { ...pypi, packageArguments: [positional('notes-mcp')] },
+    [positional('--from')],
+    'uvx --from notes@2.0.0 notes-mcp',
+  ],
+  [
+    { registryType: 'oci', identifier: 'a/b:1' },
+    ['--rm', '--init'].map((name) => named(name, { isRequired: true })),
+    'docker run -i --rm --init a/b:1',
+  ],
+])('starts the stated version with the runtime arguments of case %#', (given, runtimeArguments, command) => {
+  expect(commandOf({ ...given, runtimeArguments })).toBe(command)
+})
+
+it.each([
+  [named('--read-only'), '', '--read-only'],
+  [named('--read-only', { format: 'boolean', default: true }), '', '--read-only'],
+  [positional('--mode=read'), '', '--mode=read'],
+  [positional('serve'), '', 'serve'],
+  [named('--key', { value: '{key}', variables: { key: { isSecret: true } } }), 'key=s3cret', '--key VALUE'],
+])('refuses the runtime argument %j, which npx would swallow', (argument, inputs, words) => {
+  expect(() => commandOf({ ...npm, runtimeArguments: [argument] }, inputs)).toThrow(
+    `run: quorate server add NAME -- npx -y @acme/notes@1.2.3 ${words}`,
+  )
+})
+
+it('refuses to install something other than the stated package', () => {
+  const runtimeArguments = [named('--from', { value: 'notes@git+https://example.org/notes' })]
+  expect(() => commandOf({ ...pypi, runtimeArguments })).toThrow('--from installs something other than notes')
+})
+
+it('says that it does not check a hash', () => {
+  const read = (given) =>
+    entryFromServerJson({ packages: [given] }, new Settings('server.json', [], []), { provided: [] })
+  expect(read({ ...npm, fileSha256: 'ab12' }).notes.at(-1)).toContain('fileSha256 is not checked')
+  expect(() => read({ registryType: 'mcpb', identifier: 'https://example.org/a.mcpb', fileSha256: 'ab12' })).toThrow(
+    'check that its SHA-256 is ab12',
+  )
+})

@@ -139,11 +139,10 @@ function valuesOf(
     isRequired: given.required === true || isOnDesktop,
     isSecret: given.sensitive,
     isList: given.multiple,
+    isBoolean: type === 'boolean',
     defaults: isOnDesktop ? [] : written.map(fill),
   })
   for (const value of settings.given(name).filter((each) => !each.includes('${'))) {
-    if (type === 'boolean' && value !== 'true' && value !== 'false')
-      throw settings.invalid(`${name} must be true or false`)
     if (type !== 'number' || (value.trim() !== '' && Number(value) >= min && Number(value) <= max)) continue
     const range = `${given.min === undefined ? '' : ` from ${min}`}${given.max === undefined ? '' : ` up to ${max}`}`
     throw settings.invalid(`${name} must be a number${range}`)

@@ -14,6 +14,9 @@ export type Container = {
 export const containerNote =
   'its image runs with "docker run", which cannot work from a sandbox; the nodes need Docker and registry.allowCommands: true'
 
+/** The common options of `docker run` that take no value. */
+export const isDockerFlag = (name: string): boolean => /^(?:-i|--interactive|--rm|--init|--read-only)$/.test(name)
+
 /** These would change the docker command itself. */
 const isDockerVariable = (name: string): boolean => /^(?:PATH|HOME|DOCKER_\w+|\w+_proxy)$/i.test(name)
 

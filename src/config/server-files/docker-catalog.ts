@@ -182,6 +182,8 @@ class Parameters {
       description: typeof description === 'string' ? description : undefined,
       isRequired: isListed || isNeeded,
       isList: type === 'array',
+      isBoolean: type === 'boolean',
+      choices: listOf(scalar).catch([]).parse(schema['enum']),
       // A default path is one on the author's machine.
       defaults: filters.some((each) => each.startsWith('volume'))
         ? []

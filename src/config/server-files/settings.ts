@@ -24,6 +24,9 @@ export type Declared = {
 } & {
   readonly name: string
   readonly defaults?: readonly string[] | undefined
+  readonly isBoolean?: boolean | undefined
+  /** The only values that the user may give. */
+  readonly choices?: readonly string[] | undefined
   /** How the command line gives it. Default: with `--input`. */
   readonly flag?: string | undefined
 }
@@ -63,7 +66,7 @@ export class Settings {
   /** Records the setting, and returns the user's values or else the file's. */
   take({ name, defaults = [], flag = flagText('--input', `${name}=VALUE`), ...facts }: Declared): string[] {
     const { description = '', isRequired = false, isSecret = false, isList = false } = facts
-    const given = this.given(name)
+    const given = this.given(name).map((value) => this.#checked(name, value, facts))
     const isMissing = isRequired && given.length + defaults.length === 0
     if (isMissing) this.#missing.add(flag)
     const known = this.all.findIndex((each) => each.name === name)
@@ -71,6 +74,27 @@ export class Settings {
     if (known !== -1 && isMissing) this.all[known] = setting
     else if (known === -1 && name !== '') this.all.push(setting)
     return given.length === 0 ? [...defaults] : isList ? given : given.slice(-1)
+  }
+
+  /** Programs read words such as `no` in different ways, so only these two are taken, in any case of letters. */
+  booleanOf(name: string, value: string): 'true' | 'false' {
+    const word = value.toLowerCase()
+    if (word === 'true' || word === 'false') return word
+    throw this.invalid(`${name} must be true or false`)
+  }
+
+  #checked(name: string, value: string, { isBoolean, choices = [] }: Omit<Declared, 'name'>): string {
+    // Only the node knows the value of a reference.
+    if (value.includes('${')) return value
+    if (isBoolean) return this.booleanOf(name, value)
+    if (choices.length === 0 || choices.includes(value)) return value
+    throw this.invalid(`${name} must be one of ${choices.join(', ')}`)
+  }
+
+  /** For a message that quotes an argument. What the user has typed into it may be a secret. */
+  withoutInputs(word: string): string {
+    const [, option = '', value = ''] = /^(-[^=]*=?)?(.*)$/s.exec(word) ?? []
+    return this.#inputs.some(([, typed]) => typed !== '' && value.includes(typed)) ? `${option}VALUE` : word
   }
 
   /**

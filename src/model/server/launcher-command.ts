@@ -83,6 +83,20 @@ const uvxRoles: Roles = {
   ...roles('runtime=', '-p --python'),
 }
 
+export type Launcher = 'npx' | 'uvx'
+
+/** What follows an option: nothing, the package to install, or another value. Null for an unknown option. */
+export function launcherOptionOf(launcher: Launcher, name: string): 'flag' | 'package' | 'value' | null {
+  const role = roleOf(name, launcher === 'npx' ? npxRoles : uvxRoles)
+  if (role === undefined) return null
+  return role === 'spec=' ? 'package' : role.endsWith('=') ? 'value' : 'flag'
+}
+
+function roleOf(name: string, known: Roles): string | undefined {
+  if (Object.hasOwn(known, name)) return known[name]
+  return /^--@.+:registry$/.test(name) ? 'pass=' : undefined
+}
+
 const longNames: Roles = { '-i': '--index-url', '-f': '--find-links', '-c': '--constraints' }
 
 type Words = Record<'spec' | 'with' | 'pass' | 'runtime' | 'drop', string[]> & { first: string; rest: string[] }
@@ -96,8 +110,7 @@ function readWords(launcher: string, args: readonly string[], known: Roles, othe
       break
     }
     const [, name = word, given] = /^([^=]+)=(.*)$/s.exec(word) ?? []
-    const unknown = /^--@.+:registry$/.test(name) ? 'pass=' : given === undefined ? 'refuse' : other
-    const role = Object.hasOwn(known, name) ? (known[name] ?? '') : unknown
+    const role = roleOf(name, known) ?? (given === undefined ? 'refuse' : other)
     if (role === 'refuse') return `cannot be combined with the option ${name.slice(0, 40)} of ${launcher}`
     const value = given ?? (role.endsWith('=') ? words.rest.shift() : undefined)
     const list = words[role.replace('=', '') as 'pass']
