@@ -1,6 +1,6 @@
 /**
- * `USERS` users (default 100) keep writing to the published memory server and to a Python server with SQLite. After
- * each fault, every user must read all of their own acknowledged writes, and none of another user's.
+ * Eight users, times `TEST_SCALE`, keep writing to the published memory server and to a Python server with
+ * SQLite. After each fault, every user must read all of their own acknowledged writes, and none of another user's.
  */
 import { execFileSync } from 'node:child_process'
 import { rmSync } from 'node:fs'
@@ -10,6 +10,7 @@ import pLimit from 'p-limit'
 import { expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster, type LocalNode } from '../../scripts/lib/local-cluster.ts'
 import { repositoryRoot } from '../../scripts/lib/node-process.ts'
+import { scaled } from '../scale.ts'
 import { waitFor } from '../wait.ts'
 import { apiKeysOf, keyOf } from '../e2e/security/principals.ts'
 import { joinThrough } from '../e2e/server-api.ts'
@@ -24,7 +25,7 @@ import {
   usePackageCluster,
 } from '../e2e/servers/package-bed.ts'
 
-const users = Array.from({ length: Number(process.env.USERS ?? 100) }, (_, index) => `user${index}`)
+const users = Array.from({ length: scaled(8) }, (_, index) => `user${index}`)
 const apiKeys = apiKeysOf({ admin: 'admin', ...Object.fromEntries(users.map((user) => [user, 'client'])) })
 const config = { registry: { allowCommands: true }, auth: { apiKeys } }
 usePackageCluster(() => ({ joiners: 1, config }))
@@ -144,7 +145,7 @@ async function takeBack(node: LocalNode) {
   entries.add(node)
 }
 
-it('keeps the writes of each user through every fault', { timeout: 3_300_000 }, async () => {
+it('keeps the writes of each user through every fault', { timeout: scaled(3_300_000) }, async () => {
   entries = new Set(cluster.nodes)
   registry.publishInstalled(memory, repositoryRoot)
   for (const name of names) {

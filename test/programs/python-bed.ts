@@ -1,11 +1,8 @@
 /** Python projects and wheels for the nodes of package-bed.ts. */
-import { spawnSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { zipOf } from '../features/servers/packages/archives.ts'
 import { registry, scratch } from '../e2e/servers/package-bed.ts'
-
-export const hasUv = spawnSync('uv', ['--version']).status === 0
 
 /** Its tool runs the Python expression that it is sent. */
 export const serve = (version: number) => `

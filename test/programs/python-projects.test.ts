@@ -19,11 +19,9 @@ import {
   token,
   usePackageCluster,
 } from '../e2e/servers/package-bed.ts'
-import { consoleScript, hasUv, manifest, publishWheel, serve, write } from './python-bed.ts'
+import { consoleScript, manifest, publishWheel, serve, write } from './python-bed.ts'
 
-const listed = hasUv
-  ? spawnSync('uv', ['python', 'list', '--only-installed', '--offline'], { encoding: 'utf8' }).stdout
-  : ''
+const listed = spawnSync('uv', ['python', 'list', '--only-installed', '--offline'], { encoding: 'utf8' }).stdout
 /** n3 finds another version of Python first, if this machine has two. */
 const pythons = [
   ...new Map(Array.from(listed.matchAll(/^cpython-(3\.\d\d)\S+ +(\/\S+)/gm), ([, version, file]) => [version, file])),
@@ -42,7 +40,7 @@ usePackageCluster(() => {
   }
   return {
     config,
-    envOf: (id: string) => (hasUv ? { PATH: `${tools(id)}:/usr/bin:/bin`, UV_NO_EDITABLE: '1', ...acme } : {}),
+    envOf: (id: string) => ({ PATH: `${tools(id)}:/usr/bin:/bin`, UV_NO_EDITABLE: '1', ...acme }),
   }
 })
 
@@ -85,7 +83,7 @@ async function failOver(name: string): Promise<void> {
 /** Waits until every node has a build, so that the index can be switched off. */
 const isReadyEverywhere = (name: string) => serverWhen(running(), name, (server) => server.package.nodes.length === 3)
 
-describe.runIf(hasUv)('an uploaded Python project', () => {
+describe('an uploaded Python project', () => {
   beforeEach(() => {
     registry.token = null
   })

@@ -1,12 +1,12 @@
-/** An uploaded Python project with a process and a volume for each user. Needs uv and Python 3. */
+/** An uploaded Python project with a process and a volume for each user. */
 import { expect, it } from 'vitest'
 import { hasSandbox, registry } from '../e2e/servers/package-bed.ts'
-import { consoleScript, hasUv, manifest, publishWheel, serve, write } from './python-bed.ts'
+import { consoleScript, manifest, publishWheel, serve, write } from './python-bed.ts'
 import { killNodeOf, run, shown, succeeds, useTeamCluster } from '../e2e/servers/user-volume-bed.ts'
 
 useTeamCluster(hasSandbox ? 'sandboxed' : true)
 
-it.runIf(hasUv)("imports the project from each user's own volume, also after an update and a failover", async () => {
+it("imports the project from each user's own volume, also after an update and a failover", async () => {
   registry.token = null
   publishWheel('part', '1.0')
   const project = write('notes', {

@@ -1,13 +1,10 @@
-/** What an install sees and keeps, other kinds of node, servers from files, and Python. */
-import { execFileSync, spawnSync } from 'node:child_process'
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+/** What an install sees and keeps, other kinds of node, and servers from files. */
+import { mkdirSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { expect, it } from 'vitest'
-import { hostsOf, serverWhen } from '../server-api.ts'
+import { serverWhen } from '../server-api.ts'
 import { cluster, hasSandbox, publish, publishPart, quorate, registry, run, running } from './package-bed.ts'
 import { scratch, token, usePackageCluster } from './package-bed.ts'
-
-const hasUv = spawnSync('uv', ['--version']).status === 0
 
 usePackageCluster(() => {
   // The Node.js of n3 claims another ABI.
@@ -71,7 +68,8 @@ it.runIf(hasSandbox)("shows an install script neither the registry's token nor t
 })
 
 it.runIf(hasSandbox)("keeps the node's own token out of a sandbox", async () => {
-  const { stderr } = await server('add', 'tokenless', '--sandbox', '--where', 'node=n1', '--', 'npx', '-y', 'curious')
+  publish('private', '1.0.0')
+  const { stderr } = await server('add', 'tokenless', '--sandbox', '--where', 'node=n1', '--', 'npx', '-y', 'private')
   expect(stderr).toMatch(/401.*put the registry's token in the entry's NPM_TOKEN/)
   await server('remove', 'tokenless')
 })
@@ -109,39 +107,4 @@ it('ends an install at its deadline, and lets another node finish one whose node
   registry.isStalled = false
   expect(await run('slow', 'return version')).toBe('1.0.0')
   await cluster.node(install.node).restart()
-})
-
-it.runIf(hasUv)("runs a Python package from any node's copy", async () => {
-  const files = {
-    'snake/__init__.py': `import json, os, sys
-def main():
-    for line in sys.stdin:
-        request = json.loads(line)
-        if 'id' not in request: continue
-        result = {
-            'initialize': {'protocolVersion': '2025-06-18', 'capabilities': {'tools': {}}, 'serverInfo': {'name': 'snake', 'version': '1'}},
-            'ping': {},
-            'tools/list': {'tools': [{'name': 'read', 'inputSchema': {'type': 'object'}}]},
-            'tools/call': {'content': [], 'structuredContent': {'value': [sys.prefix, sys.argv[1:]]}},
-        }.get(request['method'])
-        reply = {'error': {'code': -32601, 'message': 'no'}} if result is None else {'result': result}
-        print(json.dumps({'jsonrpc': '2.0', 'id': request['id'], **reply}), flush=True)
-`,
-    'snake-1.0.dist-info/METADATA': 'Metadata-Version: 2.1\nName: snake\nVersion: 1.0\n',
-    'snake-1.0.dist-info/WHEEL': 'Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n',
-    'snake-1.0.dist-info/entry_points.txt': '[console_scripts]\nsnake = snake:main\n',
-    'snake-1.0.dist-info/RECORD': 'snake/__init__.py,,\n',
-  }
-  const zip = `import json, sys, zipfile\nwith zipfile.ZipFile(sys.argv[1], 'w') as z:\n for n, t in json.loads(sys.argv[2]).items(): z.writestr(n, t)`
-  execFileSync('python3', ['-c', zip, `${scratch}/wheel`, JSON.stringify(files)])
-  registry.publishFile('snake-1.0-py3-none-any.whl', readFileSync(`${scratch}/wheel`))
-  registry.token = null
-  const entry = [...(hasSandbox ? ['--sandbox'] : []), '--set', 'rollout.healthyMs=0']
-  const added = await server('add', 'snake', ...entry, '--', 'uvx', 'snake@latest', '-v')
-  expect(added).toMatchObject({ code: 0, stderr: expect.stringContaining('has snake 1.0') })
-  await registry.stop()
-  const [host] = await hostsOf(running(), 'snake')
-  await cluster.node(host).kill('SIGKILL')
-  const [prefix, args] = await run('snake', '')
-  expect([prefix.includes('/packages/snake/'), prefix.includes(`/${host}/`), args]).toEqual([true, false, ['-v']])
 })

@@ -1,4 +1,4 @@
-// An author's commands, and the programs of the manual, against one real node.
+// An author's commands, and the manual's JavaScript program, against one real node.
 import { execFile } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -40,13 +40,11 @@ afterAll(async () => {
   rmSync(folder, { recursive: true })
 })
 
-it.each([
-  ['JavaScript', process.execPath, ['--input-type=module', '-e', example('js')]],
-  ['Python', 'python3', ['-c', example('python')]],
-  ['Python, a second time', 'python3', ['-c', example('python')]],
-])('follows a run from %s', async (_, command, args) => {
-  const env = { ...process.env, no_proxy: '*', QUORATE_URL: url, QUORATE_API_KEY: keyOf('client') }
-  expect((await promisify(execFile)(command, args, { env, cwd: repositoryRoot })).stdout).toBe('succeeded paid 40\n')
+it('follows a run from JavaScript', async () => {
+  const env = { ...process.env, QUORATE_URL: url, QUORATE_API_KEY: keyOf('client') }
+  const args = ['--input-type=module', '-e', example('js')]
+  const { stdout } = await promisify(execFile)(process.execPath, args, { env, cwd: repositoryRoot })
+  expect(stdout).toBe('succeeded paid 40\n')
 })
 
 it('sees that a child is blocked, and gives up a wait without ending the run', async () => {

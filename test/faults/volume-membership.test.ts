@@ -4,11 +4,11 @@ import { loadavg } from 'node:os'
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, it, onTestFinished } from 'vitest'
-import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { repositoryRoot } from '../../../scripts/lib/node-process.ts'
-import { api } from '../../../scripts/lib/workflow-api.ts'
-import { waitFor } from '../../wait.ts'
-import { joinThrough } from '../server-api.ts'
+import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
+import { repositoryRoot } from '../../scripts/lib/node-process.ts'
+import { api } from '../../scripts/lib/workflow-api.ts'
+import { waitFor } from '../wait.ts'
+import { joinThrough } from '../e2e/server-api.ts'
 
 it('keeps every acknowledged row while the cluster grows, is replaced and restarts', { timeout: 900_000 }, async () => {
   const args = [path.join(repositoryRoot, 'dist/demo/sql.js'), '${QUORATE_VOLUME}/rows.db']

@@ -1,22 +1,26 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { answerOf, callTool, connectDemo, recordProgress, type Answer, type DemoServer } from './demo-client.ts'
 import { recordDuration } from '../../durations.ts'
 
 let demo: DemoServer
 
-beforeEach(async () => {
+beforeAll(async () => {
   demo = await connectDemo('sql')
 })
 
-afterEach(async () => {
+afterAll(async () => {
   await demo.client.close()
 })
 
 const call = (name: string, args: Record<string, unknown> = {}): Promise<Answer> => callTool(demo.client, name, args)
 const rowsOf = async (sql: string, params: unknown = []): Promise<unknown> =>
   (await call('query', { sql, params })).structured['rows']
+
+/** The tests share one database, so each takes its changes back. */
+const undoWith = (sql: string): void =>
+  onTestFinished(async () => expect(await call('execute', { sql })).toMatchObject({ isError: false }))
 
 /** Longer than any limit: a product of all orders with themselves, three times. */
 const endless = 'SELECT count(*) FROM orders a, orders b, orders c'
@@ -80,6 +84,7 @@ describe('the sql server', () => {
 
   it('executes a change atomically', async () => {
     const insert = "INSERT INTO products VALUES (50, 'Clock', 'accessories', 35), (51, 'Rug', 'accessories', 80)"
+    undoWith('DELETE FROM products WHERE id >= 50')
     expect((await call('execute', { sql: insert })).structured).toEqual({ changes: 2 })
     const half = "INSERT INTO products VALUES (52, 'Vase', 'accessories', 12), (53, 'Clock', 'accessories', 1)"
     expect((await call('execute', { sql: half })).text).toContain('UNIQUE')
@@ -170,6 +175,7 @@ describe('the sql server', () => {
 
   it('offers the schema and each table as resources', async () => {
     await call('execute', { sql: 'CREATE TABLE "odd name" (a)' })
+    undoWith('DROP TABLE "odd name"')
     const { resources } = await demo.client.listResources()
     expect(resources.map((resource) => resource.uri)).toEqual([
       'sql://schema',

@@ -1,27 +1,36 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdir, mkdtemp, readFile, readdir, rm, symlink, writeFile } from 'node:fs/promises'
+import { cp, mkdir, mkdtemp, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { ResourceListChangedNotificationSchema } from '@modelcontextprotocol/sdk/types.js'
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { waitFor } from '../../wait.ts'
 import { callTool, connectDemo, recordProgress, type Answer, type DemoServer } from './demo-client.ts'
 
 let home: string
 let sandbox: string
 let demo: DemoServer
+/** The example files, as the server has created them. */
+let examples: string
 
-beforeEach(async () => {
+beforeAll(async () => {
   home = await mkdtemp(path.join(tmpdir(), 'quorate-files-'))
+  examples = await mkdtemp(path.join(tmpdir(), 'quorate-examples-'))
   sandbox = path.join(home, 'sandbox')
-  await writeFile(path.join(home, 'secret.txt'), 'outside')
   demo = await connectDemo('files', [sandbox])
+  await cp(sandbox, examples, { recursive: true })
 })
 
-afterEach(async () => {
+beforeEach(async () => {
+  for (const name of await readdir(home)) await rm(path.join(home, name), { recursive: true })
+  await cp(examples, sandbox, { recursive: true })
+  await writeFile(path.join(home, 'secret.txt'), 'outside')
+})
+
+afterAll(async () => {
   await demo.client.close()
-  await rm(home, { recursive: true })
+  for (const folder of [home, examples]) await rm(folder, { recursive: true })
 })
 
 const call = (name: string, args: Record<string, unknown> = {}): Promise<Answer> => callTool(demo.client, name, args)
