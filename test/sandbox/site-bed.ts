@@ -9,8 +9,9 @@ import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
 import { LocalRegistry } from '../../scripts/lib/local-registry.ts'
-import { api, call, serverWhen } from '../e2e/server-api.ts'
+import { api, call } from '../e2e/server-api.ts'
 import { writeFiles } from '../published/launcher-packages.ts'
+import { waitFor } from '../wait.ts'
 import { directoryWith, installed } from './helpers.ts'
 
 export const root = directoryWith({ 'home/.keep': '', 'site/pins.txt': '-c more.txt', 'site/more.txt': 'pinned<2' })
@@ -65,7 +66,13 @@ export async function serve([command, ...args]: string[], entry: object) {
   const name = `s${++count}`
   expect(await api(node, 'POST /servers', { name, command, args, ...entry })).toMatchObject({ status: 201 })
   const isSettled = ({ status, reason }) => status === 'ready' || /exited|cannot be started/.test(reason)
-  const view = await serverWhen(node, name, (each) => each.replicas.some(isSettled) || each.install?.error)
+  let view
+  const hasSettled = async () => {
+    view = (await api(node, `GET /servers/${name}`)).body
+    return view.replicas?.some(isSettled) || view.install?.error
+  }
+  // Four installs run at once.
+  await waitFor(() => `server ${name} to settle: ${JSON.stringify(view)}`, hasSettled, 180_000, 250)
   const failure = view.install?.error ?? (view.replicas[0].status === 'ready' ? null : view.replicas[0].reason)
   const report = failure ?? (await call(node, `${name}__report`)).body.result.content[0].text
   const namedIn = async (route) =>
