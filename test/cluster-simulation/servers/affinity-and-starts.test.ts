@@ -40,6 +40,44 @@ describe('a server that keeps notes in memory', () => {
     }))
 })
 
+describe('a server with idleMs', () => {
+  const lazy = { name: 'lazy', ...echo, placement: { replicas: 1, idleMs: 1500 }, healthCheck: { intervalMs: 50 } }
+
+  it('sleeps, stays listed without an alert, and is woken once by calls through all nodes', () =>
+    onThreeNodes(async ({ cluster, api, call, connect, serverWhen }) => {
+      const wakings = () => cluster.lines.filter(({ event }) => event === 'upstream-waking').length
+      await api('POST /servers', lazy)
+      const first = await call('lazy__read')
+      await serverWhen('lazy', ({ status }) => status === 'sleeping')
+      await cluster.waitFor('its process to end', () => cluster.processesOf('lazy').length === 0)
+      for (const client of [await connect('n1'), await connect('n2', '/mcp/lazy')]) {
+        expect((await client.request('tools/list')).tools.some(({ name }) => name.endsWith('read'))).toBe(true)
+        await client.request('ping')
+      }
+      expect((await api('POST /tools/lazy__typo/call', {})).status).toBe(404)
+      expect((await api('GET /servers/lazy')).body).toMatchObject({ updating: false, health: 'healthy' })
+      expect((await api('GET /alerts')).text).not.toContain('lazy')
+      expect(wakings()).toBe(0)
+
+      const pids = new Set(await Promise.all(sixNodes.map(async (node) => (await call('lazy__read', node)).pid)))
+      expect([pids.size, pids.has(first.pid), wakings()]).toEqual([1, false, 1])
+    }))
+
+  it('serves after a bad update in its sleep, and wakes when idleMs is removed', () =>
+    onThreeNodes(async ({ api, call, serverWhen, update }) => {
+      const asleep = () => serverWhen('lazy', ({ status }) => status === 'sleeping')
+      await api('POST /servers', lazy)
+      await asleep()
+      await update('lazy', { command: 'absent' })
+      await call('lazy__read')
+      await asleep()
+      await api('PATCH /servers/lazy', { placement: { idleMs: null } })
+      expect(await serverWhen('lazy', ({ status }) => status !== 'sleeping' && status !== 'starting')).toMatchObject({
+        status: 'ready',
+      })
+    }))
+})
+
 it('wakes a sleeping server with the data of its volume', () =>
   onThreeNodes(async ({ api, call, serverWhen }) => {
     await api('POST /servers', { name: 'durable', ...echo, volume: true, placement: { idleMs: 300 } })

@@ -487,3 +487,11 @@ it('does not advise a process for each user in a rollback to a shared volume', (
     const { warnings } = await cluster.admin('POST /servers/files/rollback', {})
     expect(warnings.join()).not.toContain('isolation=principal')
   }))
+
+it('asks 50 users on one process', () =>
+  scenario(stateless, async (office) => {
+    const users = await Array.fromAsync({ length: 50 }, (_, index) => office.connect(`user${index}`))
+    for (const [index, user] of users.entries()) expect(await user.call('remove', { file: index })).toBe('kept')
+    expect(users.map((user) => user.texts(question))).toEqual(users.map((_, index) => [`Delete ${index}?`]))
+    expect(office.processes).toHaveLength(1)
+  }))

@@ -161,6 +161,21 @@ describe('circuit breakers', () => {
     ))
 })
 
+it('takes a frozen replica out of rotation and restarts it', () => {
+  const healthCheck = { intervalMs: 200, timeoutMs: 500 }
+  const trio = { command: 'tool', tools: { read: { readOnly: true, timeoutMs: 1500 } }, healthCheck }
+  return withServers({ trio }, async ({ cluster, shares, untilHealthy, events }) => {
+    const healths = () => events.flatMap(({ server, health }) => (server === 'trio' && health) || []).join()
+    const frozen = Object.assign(cluster.processesOf('trio')[1], { isHung: true })
+    expect(Object.keys(await shares('trio__read', 3, { clients: 3 })).join()).not.toContain('status')
+    await cluster.waitFor('the event', () => healths().includes('unhealthy'))
+    expect(Object.keys(await shares('trio__write', 12)).join()).not.toContain('status')
+    await cluster.waitFor('the restart', () => healths().includes('disconnected,healthy'))
+    expect(frozen.isAlive).toBe(false)
+    await untilHealthy('trio')
+  })
+})
+
 describe('balancing', () => {
   it('uses every node under resource_aware', () =>
     withServers({ aware: { ...urlOf('a'), loadBalancing: { strategy: 'resource_aware' } } }, async (world) => {
@@ -219,11 +234,63 @@ describe('admission', () => {
       expect(runsOf('slots')).toBe(5)
     }))
 
+  it('finds the nodes with free resources, and frees them after failed calls', () =>
+    withServers({ wide: { ...urlOf('a'), tools: { huge: { resources: { gpu: 2 } } } } }, async (world) => {
+      const { cluster, get, call, gates, runsOf } = world
+      const usage = async () => (await get('/routing/usage')).nodes
+      const input = { id: 'gpu', gate: 'gpu', fail: 'invalid' }
+      const calls = ['n1', 'n2', 'n3', 'n1'].map((node) => call('wide__huge', input, { node }))
+      await cluster.time.sleep(1000)
+      expect([runsOf('gpu'), (await usage()).reduce((sum, { queued }) => sum + queued, 0)]).toEqual([3, 1])
+      expect((await call('wide__write')).status).toBe(200)
+      gates.add('gpu')
+      await Promise.all(calls)
+      expect([runsOf('gpu'), ...(await usage()).map(({ inUse }) => inUse)]).toEqual([4, {}, {}, {}])
+    }))
+
   it('refuses a call that no node could satisfy', () =>
     withServers({ wide: { ...urlOf('a'), tools: { huge: { resources: { gpu: 3 } } } } }, async ({ call }) => {
       const message = expect.stringContaining('has gpu 2, the call needs 3')
       expect(await call('wide__huge')).toMatchObject({ status: 400, error: { retry: 'never', message } })
     }))
+})
+
+it('runs concurrent calls with one idempotency key once, whichever nodes receive them', () =>
+  withServers({ wide: urlOf('a') }, async ({ cluster, call, gates, runsOf }) => {
+    const send = (node, options = {}) =>
+      call('wide__write', { id: 'shared', gate: 'shared' }, { node, idempotencyKey: 'k', ...options })
+    const calls = ['n1', 'n2', 'n3', 'n1', 'n2', 'n3'].map((node) => send(node))
+    await cluster.time.sleep(1000)
+    expect((await send('n2', { timeoutMs: 200 })).error.message).toContain('still running')
+    gates.add('shared')
+    expect((await Promise.all(calls)).map(({ nonce }) => nonce)).toEqual([1, 1, 1, 1, 1, 1])
+    expect(runsOf('shared')).toBe(1)
+  }))
+
+it("answers from a fallback while a server's node is down, unless a policy holds the fallback's tool", () => {
+  const servers = {
+    left: { command: 'tool', placement, fallback: ['spare'] },
+    spare: { ...urlOf('spare'), placement: { where: { node: 'n1' } } },
+  }
+  return withServers(servers, async ({ cluster, get, call, untilHealthy }) => {
+    cluster.machine('n1').config.policies = [{ name: 'ask', tools: ['spare__huge'], approval: {} }]
+    await cluster.must(null, 'POST /config/reload', {}, { machine: cluster.machine('n1') })
+    cluster.machine('n2').kill()
+    await cluster.time.sleep(5000)
+    const once = () => call('left__write', {}, { idempotencyKey: 'once' })
+    const answer = await once()
+    expect(answer).toMatchObject({ status: 200, name: 'spare' })
+    const { calls } = await get('/calls?server=left&limit=1')
+    expect(calls).toMatchObject([{ outcome: 'ok', answeredBy: 'spare', replica: 'n1' }])
+    expect((await call('left__huge')).error.code).toBe('server-unavailable')
+    expect((await get('/approvals')).approvals).toEqual([])
+    const definition = { steps: { a: { tool: 'left__write' } }, outputs: 'steps.a.output.name' }
+    expect((await cluster.must(null, 'POST /runs', { definition, wait: true })).outputs).toBe('spare')
+
+    await cluster.start()
+    await untilHealthy('left')
+    expect([(await call('left__write')).name, await once()]).toEqual(['n2', answer])
+  })
 })
 
 it('keeps the large answer of an idempotency key, and repeats no unmarked call, when the calling node dies', () => {

@@ -7,7 +7,7 @@ import { waitFor } from '../../wait.ts'
 import { apiKeysOf, keyOf } from '../security/principals.ts'
 
 /** Starts three nodes for these users, and adds the command as the server `files` with `--stateless`. */
-export async function withStatelessServer(users: readonly string[], command: readonly string[]) {
+async function withStatelessServer(users: readonly string[], command: readonly string[]) {
   const apiKeys = apiKeysOf({ admin: 'admin', ...Object.fromEntries(users.map((user) => [user, 'client'])) })
   const cluster = await startLocalCluster({
     nodes: 3,
@@ -23,7 +23,6 @@ export async function withStatelessServer(users: readonly string[], command: rea
   return {
     cluster,
     running,
-    quorate,
     show: async () => JSON.parse((await quorate('server', 'show', 'files', '--json')).stdout || '{}'),
     connect: async (
       name: string,

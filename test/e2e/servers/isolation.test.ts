@@ -1,7 +1,4 @@
-/**
- * Whose process a call reaches on a cluster with authentication, and what a client learns when that process is
- * replaced.
- */
+/** Whose process a call reaches on a cluster with authentication. */
 import { readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import { join } from 'node:path'
@@ -13,7 +10,6 @@ import { ElicitRequestSchema, ToolListChangedNotificationSchema } from '@modelco
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { isAlive } from '../../integration/mcp/upstream/upstreams-under-test.ts'
-import { parentOf } from '../../../scripts/lib/processes.ts'
 import { waitFor } from '../../wait.ts'
 import { answering, modernRequest } from '../modern-client.ts'
 import { apiKeysOf, keyOf, send, sendUntil } from '../security/principals.ts'
@@ -23,7 +19,6 @@ import { tryCli } from '../built-cli.ts'
 vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 })
 
 const notebook = fixture('notebook')
-const lost = "lost this session's state"
 const clients = []
 let cluster, n1, n2, n3
 
@@ -93,15 +88,6 @@ async function greet(tag, hold?) {
 
 const untilHeld = (n) => waitFor(`${n} held calls`, async () => (await overHttp(n1, 'ada')('own__held')).held === n)
 
-async function update(name) {
-  const changed = await send(n1, 'admin', `PATCH /servers/${name}`, {
-    env: { VERSION: crypto.randomUUID() },
-    rollout: { drainMs: 0, healthyMs: 0 },
-  })
-  expect(changed.status, changed.text).toBeLessThan(300)
-  await shown(name, ({ updating }) => !updating)
-}
-
 beforeAll(async () => {
   const apiKeys = apiKeysOf({ admin: 'admin', ada: 'operator', bob: 'client' })
   cluster = await startLocalCluster({
@@ -118,6 +104,8 @@ afterAll(async () => {
 })
 
 describe('isolation: principal', () => {
+  beforeAll(() => add('own', { ...notebook, isolation: 'principal' }, 3))
+
   it('is what the CLI writes for a command, and removes for a volume', async () => {
     const added = await cli('server', 'add', 'added', '--', notebook.command, ...notebook.args)
     expect(added).toMatchObject({ code: 0, stderr: expect.stringContaining("keeps each person's data") })
@@ -131,20 +119,20 @@ describe('isolation: principal', () => {
   })
 
   it('gives a principal one process, through every node and from every client', async () => {
-    await add('own', { ...notebook, isolation: 'principal' }, 3)
-    const parallel = await Promise.all(cluster.nodes.map((node) => stateless(node, 'ada')('own__gather', { n: 3 })))
+    await add('first', { ...notebook, isolation: 'principal' }, 3)
+    const parallel = await Promise.all(cluster.nodes.map((node) => stateless(node, 'ada')('first__gather', { n: 3 })))
     const [{ pid }] = parallel
     // The logs show whether a link was lost, which would send a first call elsewhere.
     const logs = cluster.nodes.map(({ logFile }) => readFileSync(logFile, 'utf8').slice(-4000)).join('\n')
     expect(parallel, logs).toEqual([0, 0, 0].map((count) => ({ pid, count })))
     const session = await editor(n2, 'ada')
     for (const [index, call] of [overHttp(n1, 'ada'), session, stateless(n3, 'ada')].entries())
-      expect(await call('own__count')).toEqual({ pid, count: index + 1 })
-    await send(n1, 'admin', 'PUT /workflows/counting', { name: 'counting', steps: { count: { tool: 'own__count' } } })
+      expect(await call('first__count')).toEqual({ pid, count: index + 1 })
+    await send(n1, 'admin', 'PUT /workflows/counting', { name: 'counting', steps: { count: { tool: 'first__count' } } })
     expect((await send(n3, 'ada', 'POST /workflows/counting/runs?wait=true', {})).body.status).toBe('succeeded')
-    expect(await session('own__count')).toEqual({ pid, count: 5 })
-    expect(await session('own__greet', { tag: 'a' })).toEqual({ tag: 'a', name: 'ada a' })
-    expect(await overHttp(n2, 'bob')('own__count')).toEqual({
+    expect(await session('first__count')).toEqual({ pid, count: 5 })
+    expect(await session('first__greet', { tag: 'a' })).toEqual({ tag: 'a', name: 'ada a' })
+    expect(await overHttp(n2, 'bob')('first__count')).toEqual({
       pid: expect.toSatisfy((other) => other !== pid),
       count: 1,
     })
@@ -172,54 +160,12 @@ describe('isolation: principal', () => {
   })
 
   it('shows a tool that one principal unlocked to all its clients, and to nobody else', async () => {
-    await overHttp(n1, 'ada')('own__unlock')
+    const { pid } = await overHttp(n1, 'ada')('own__unlock')
     for (const call of [overHttp(n2, 'ada'), stateless(n3, 'ada'), await editor(n1, 'ada')])
-      expect(await call('own__hidden')).toMatchObject({ count: 5 })
+      expect(await call('own__hidden')).toMatchObject({ pid })
     const other = await editor(n1, 'bob')
     expect(await other.tools()).not.toContain('own__hidden')
     expect(await other('own__hidden')).toContain('Unknown tool')
-  })
-
-  it('tells each client once that the process has crashed or was updated', async () => {
-    const calls = [overHttp(n1, 'ada'), stateless(n2, 'ada'), await editor(n3, 'ada')]
-    const crash = async (pid) => {
-      process.kill(pid, 'SIGKILL')
-      await waitFor('its end', () => !isAlive(pid))
-    }
-    for (const replace of [crash, () => update('own')]) {
-      await replace((await calls[2]('own__count')).pid)
-      for (const [index, call] of calls.entries()) {
-        expect(await call('own__count')).toContain(lost)
-        expect(await call('own__count')).toMatchObject({ count: index + 1 })
-      }
-    }
-  })
-
-  it('spends no idempotency key on the lost-state notification, and spares a new run and a principal that only read', async () => {
-    const reader = overHttp(n2, 'admin')
-    await reader('own__slow', { ms: 0 })
-    await update('own')
-    expect(await reader('own__slow', { ms: 0 })).toMatchObject({ count: 0 })
-    const keyed = () => send(n1, 'ada', 'POST /tools/own__count/call', { idempotencyKey: 'once' })
-    expect((await keyed()).text).toContain(lost)
-    expect((await keyed()).body.result.structuredContent.count).toBe(1)
-    const run = () => send(n3, 'ada', 'POST /workflows/counting/runs?wait=true', {})
-    expect((await run()).body.status).toBe('succeeded')
-  })
-
-  it('fails the next step of every run that used the replaced process', async () => {
-    const count = { tool: 'own__count' }
-    const steps = { first: count, go: { signal: {}, dependsOn: ['first'] }, second: { ...count, dependsOn: ['go'] } }
-    await send(n1, 'admin', 'PUT /workflows/twice', { steps })
-    const start = async () => (await send(n1, 'ada', 'POST /workflows/twice/runs', {})).body.id
-    const runs = [await start(), await start()]
-    for (const id of runs) await sendUntil(n1, 'ada', `GET /runs/${id}`, ({ status }) => status === 'waiting')
-    await update('own')
-    for (const id of runs) {
-      await send(n1, 'ada', `POST /runs/${id}/signal`, { step: 'go' })
-      const run = await sendUntil(n1, 'ada', `GET /runs/${id}`, ({ finishedAt }) => finishedAt)
-      expect(run).toMatchObject({ status: 'failed', error: { message: expect.stringContaining(lost) } })
-    }
   })
 
   it('ends the process of a revoked key, and gives a new key of that name its own', async () => {
@@ -229,23 +175,12 @@ describe('isolation: principal', () => {
     await waitFor('its end', () => !isAlive(pid))
     expect(await overHttp(n1, await create())('own__count')).toMatchObject({ count: 1 })
   })
-
-  it('tells a principal whose process was evicted or has slept', async () => {
-    await add('small', { ...notebook, isolation: 'principal', isolatedMax: 1, placement: { idleMs: 5000 } })
-    const [ada, bob] = [overHttp(n1, 'ada'), stateless(n2, 'bob')]
-    await ada('small__count')
-    await bob('small__count')
-    expect(await ada('small__count')).toContain(lost)
-    const { pid } = await ada('small__count')
-    await waitFor('its sleep', () => !isAlive(pid))
-    expect(await ada('small__count')).toContain(lost)
-    expect(await ada('small__count')).toMatchObject({ count: 1 })
-  })
 })
 
 describe('isolation: auto', () => {
+  beforeAll(() => add('plain', notebook))
+
   it("gives each user's calls through the HTTP API one process, whichever node receives them", async () => {
-    await add('plain', notebook)
     await overHttp(n1, 'ada')('plain__count')
     expect(await overHttp(n2, 'ada')('plain__count')).toMatchObject({ count: 2 })
     expect(await overHttp(n2, 'bob')('plain__count')).toMatchObject({ count: 1 })
@@ -260,16 +195,6 @@ describe('isolation: auto', () => {
     expect(await own('plain__hidden')).toMatchObject({ pid })
     expect(await own.tools()).toContain('plain__hidden')
     expect(await other.tools()).not.toContain('plain__hidden')
-  })
-
-  it('tells an editor and a stateless agent of an update', async () => {
-    const calls = [await editor(n1, 'ada'), stateless(n3, 'ada')]
-    for (const call of calls) await call('plain__count')
-    await update('plain')
-    for (const call of calls) {
-      expect(await call('plain__count')).toContain(lost)
-      expect(await call('plain__count')).toMatchObject({ count: 1 })
-    }
   })
 
   it('serves one client of a server that locks its database, and tells a second what to set', async () => {
@@ -288,17 +213,19 @@ describe('isolation: auto', () => {
 })
 
 describe('isolation: session', () => {
+  beforeAll(() => add('each', { ...notebook, isolation: 'session' }, 3))
+
   it("brings an agent's parallel calls to the process that has its state", async () => {
-    await add('each', { ...notebook, isolation: 'session' }, 3)
     const { pid } = await stateless(n1, 'ada')('each__count')
     const reads = await Promise.all(cluster.nodes.map((node) => stateless(node, 'ada')('each__gather', { n: 3 })))
     expect(reads).toEqual([1, 1, 1].map((count) => ({ pid, count })))
   })
 
   it('keeps the API calls of two principals apart', async () => {
+    await add('apart', { ...notebook, isolation: 'session' }, 3)
     for (const count of [1, 2])
       for (const who of ['ada', 'bob'])
-        expect(await overHttp(cluster.nodes[count], who)('each__count')).toMatchObject({ count })
+        expect(await overHttp(cluster.nodes[count], who)('apart__count')).toMatchObject({ count })
   })
 
   it('gives each conversation a process if its URL asks for a session', async () => {
@@ -351,42 +278,4 @@ it('connects each caller with its own header to a server that needs one on initi
     tracker.closeAllConnections()
   }
   await shown('tracker', ({ status }) => status === 'failed')
-})
-
-it('tells a principal whose node was drained', async () => {
-  await add('moving', { ...notebook, isolation: 'principal' })
-  const [{ node: host }] = (await shown('moving')).replicas
-  const other = cluster.nodes.find(({ id }) => id !== host)
-  const call = stateless(other, 'ada')
-  const { pid } = await call('moving__count')
-  await send(other, 'admin', `POST /nodes/${host}/drain?force=true`, {})
-  await waitFor('its end', () => !isAlive(pid), 90_000)
-  expect(await call('moving__count')).toContain(lost)
-  expect(await call('moving__count')).toMatchObject({ count: 1 })
-  expect((await send(other, 'admin', `DELETE /nodes/${host}/drain`)).status).toBeLessThan(300)
-  await shown('own', ({ replicas }) => replicas.filter(({ status }) => status === 'ready').length === 3)
-})
-
-it('tells the clients of a principal whose node has died', async () => {
-  const hostOf = (pid) => cluster.nodes.find((node) => node.pid === parentOf(pid))
-  // The drain may have moved its process.
-  const host = hostOf(await waitFor('a process', async () => (await overHttp(n1, 'ada')('own__count')).pid))
-  const survivor = cluster.nodes.find((node) => node !== host)
-  const calls = [overHttp(survivor, 'ada'), stateless(survivor, 'ada')]
-  await calls[1]('own__count')
-  await host.kill()
-  await sendUntil(
-    survivor,
-    'admin',
-    'GET /servers/own',
-    ({ replicas }) => replicas?.filter(({ status }) => status === 'ready').length === 2,
-  )
-  for (const [index, call] of calls.entries()) {
-    const answer = await waitFor('another replica', async () => {
-      const each = await call('own__count')
-      return String(each).includes('unreachable') ? null : each
-    })
-    expect(answer).toContain(lost)
-    expect(await call('own__count')).toMatchObject({ count: index + 1 })
-  }
 })

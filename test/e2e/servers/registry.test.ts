@@ -1,100 +1,63 @@
+/** Servers on one real node: the CLI, the node's file, and what reaches its disk. */
 import { existsSync } from 'node:fs'
+import { readFile, rm } from 'node:fs/promises'
 import path from 'node:path'
-import { Client } from '@modelcontextprotocol/sdk/client/index.js'
-import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
-import { ToolListChangedNotificationSchema } from '@modelcontextprotocol/sdk/types.js'
-import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster, type LocalCluster, type LocalNode } from '../../../scripts/lib/local-cluster.ts'
 import { waitFor } from '../../wait.ts'
+import { execCli, tryCli } from '../built-cli.ts'
 import { api, call, editConfig, fixture, hostsOf, pidOf, serverWhen } from '../server-api.ts'
 import { storedText } from '../stored-text.ts'
-import { tryCli } from '../built-cli.ts'
-
-vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
 let cluster: LocalCluster
-let n1: LocalNode, n2: LocalNode, n3: LocalNode
-const echo = fixture('echo')
-const on = (node: string) => ({ placement: { where: { node } } })
-const names = async (query = '') => (await api(n2, `GET /servers?${query}`)).body.servers.map(({ name }) => name)
-const cli = (...args: string[]) => tryCli(['--url', n2.url, ...args])
+let node: LocalNode
+const echo = { ...fixture('echo'), rollout: { healthyMs: 200 } }
+const crashing = ['-e', 'console.error("unknown flag --prot"); process.exit(2)']
+const cli = (...args: string[]) => tryCli(['--url', node.url, ...args])
 
 beforeAll(async () => {
   cluster = await startLocalCluster({
-    nodes: 3,
+    nodes: 1,
     env: { ALLOWED: 'value-of-allowed' },
     config: { registry: { allowCommands: true, allowEnv: ['ALLOWED'] }, node: { onSighup: 'reload' } },
-    servers: {
-      filed: { ...echo, ...on('n1') },
-      nowhere: { ...echo, ...on('n9') },
-      off: { ...echo, ...on('n1'), disabled: true },
-    },
+    servers: { filed: echo, nowhere: { ...echo, placement: { where: { node: 'n9' } } } },
   })
-  ;[n1, n2, n3] = cluster.nodes
-  await hostsOf(n2, 'filed')
+  node = cluster.node('n1')
+  await hostsOf(node, 'filed')
 })
-afterAll(() => cluster?.stop())
+afterAll(async () => {
+  const leaked = await cluster.stop()
+  if (leaked.length > 0) throw new Error(`processes were left behind: ${JSON.stringify(leaked)}`)
+})
+
+/** For a test that stops its node. */
+async function ownNode(): Promise<LocalNode> {
+  const own = await startLocalCluster({ nodes: 1, config: { registry: { allowCommands: true } } })
+  onTestFinished(() => own.stop())
+  return own.node('n1')
+}
 
 describe('the registry', () => {
-  it('adds, updates, restarts and removes a server through any node, and notifies clients', async () => {
-    const client = new Client({ name: 'test', version: '1' })
-    let changes = 0
-    client.setNotificationHandler(ToolListChangedNotificationSchema, () => void (changes += 1))
-    await client.connect(new StreamableHTTPClientTransport(new URL(n3.mcpUrl)))
-    await client.listTools()
-    const added = await cli('server', 'add', 'live', '--where', 'node=n1', '--', echo.command, ...echo.args, '--json')
+  it('adds a command with its own flags, and gives it an allowed variable', async () => {
+    const flags = ['--where', 'node=n1', '-e', 'FRESH=${ALLOWED}']
+    const added = await cli('server', 'add', 'live', ...flags, '--', echo.command, ...echo.args, '--json')
     expect(added).toMatchObject({ code: 0, stdout: expect.stringMatching(/^live\tready\tn1:ready/) })
-    await waitFor('list_changed', () => changes > 0)
-    expect((await api(n3, 'POST /servers', { name: 'live', ...echo })).status).toBe(409)
-
-    const first = await pidOf(n3, 'live')
-    await Promise.all(cluster.nodes.map((node) => api(node, 'PATCH /servers/live', { metadata: { [node.id]: 1 } })))
-    await serverWhen(n1, 'live', ({ metadata }) => metadata.n1 && metadata.n2 && metadata.n3)
-    expect(await pidOf(n3, 'live')).toBe(first)
-    await api(n1, 'PATCH /servers/live', { env: { FRESH: '${ALLOWED}' }, rollout: { healthyMs: 0 } })
-    await serverWhen(n1, 'live', ({ updating }) => !updating)
-    expect(JSON.stringify(await call(n3, 'live__environment'))).toContain('FRESH')
-    const second = await pidOf(n3, 'live')
-    await api(n2, 'POST /servers/live/restart')
-    await waitFor('a new process', async () => (await pidOf(n3, 'live')) !== second)
-
-    changes = 0
-    expect((await api(n3, 'DELETE /servers/live')).status).toBe(200)
-    await waitFor('list_changed', () => changes > 0)
-    expect(JSON.stringify(await client.listTools())).not.toContain('live__')
-    expect((await api(n1, 'DELETE /servers/live')).status).toBe(404)
-    await client.close()
+    expect(added.stderr).toContain('each gets a process')
+    expect((await api(node, 'GET /servers/live')).body.warnings).toEqual([])
+    expect(JSON.stringify(await call(node, 'live__environment'))).toContain('FRESH')
+    await api(node, 'DELETE /servers/live')
   })
 
-  it('only enables, disables and restarts a server from a file', async () => {
-    expect(await names()).not.toContain('off')
-    expect(await names('all=true')).toContain('off')
-    expect((await api(n2, 'PATCH /servers/off', { timeoutMs: 5 })).status).toBe(409)
-    expect((await api(n2, 'DELETE /servers/off')).status).toBe(409)
-    await api(n2, 'PATCH /servers/off', { disabled: false })
-    expect(await hostsOf(n3, 'off')).toEqual(['n1'])
-    await api(n3, 'PATCH /servers/off', { disabled: true })
-    expect(await serverWhen(n3, 'off', (s) => s.replicas.length === 0)).toMatchObject({ status: 'disabled', tools: 0 })
-    expect((await api(n2, 'POST /servers/off/restart')).status).toBe(409)
-  })
-
-  it.each([
-    [{ timeoutMs: -1 }, 'timeoutMs'],
-    [{ placement: { replicas: 0 } }, 'placement.replicas'],
-    [{ placment: {} }, 'placment'],
-    [{ name: 'two words' }, 'name'],
-    [{ name: '__proto__' }, '__proto__'],
-    [{ env: { A: '${NOT_LISTED}' } }, 'registry.allowEnv'],
-    [{ env: { A: '[redacted]' } }, 'env'],
-  ])('refuses %j, names the field and changes nothing', async (fault, field) => {
-    const before = await names()
-    const { status, body } = await api(n2, 'POST /servers', { name: 'bad', ...echo, ...fault })
-    expect([status, body.error?.message]).toEqual([400, expect.stringContaining(field)])
-    expect(await names()).toEqual(before)
+  it('lists a sleeping server, whose process has ended', async () => {
+    await api(node, 'POST /servers', { name: 'lazy', ...fixture('notebook'), placement: { idleMs: 300 } })
+    const { pid } = (await call(node, 'lazy__count')).body.result.structuredContent
+    await serverWhen(node, 'lazy', ({ status }) => status === 'sleeping')
+    await waitFor('its process to end', () => !node.children().some((child) => child.pid === pid))
+    expect((await cli('server', 'list')).stdout).toMatch(/^lazy\tsleeping\tn1:sleeping\t.*\t-$/m)
   })
 
   it('explains pending and crashed servers, and keeps secrets out of answers and data files', async () => {
-    const { pending } = await serverWhen(n2, 'nowhere', ({ status }) => status === 'pending')
+    const { pending } = await serverWhen(node, 'nowhere', ({ status }) => status === 'pending')
     expect(pending.reason).toContain('lacks label node=n9')
     const args = [
       '-e',
@@ -103,131 +66,141 @@ describe('the registry', () => {
       '--token',
       'hunter2-argument',
     ]
-    await api(n1, 'POST /servers', {
+    await api(node, 'POST /servers', {
       name: 'crash',
       command: echo.command,
       args,
       env: { K: 'hunter2-variable' },
-      ...on('n3'),
     })
-    const shown = await serverWhen(n2, 'crash', ({ replicas }) => replicas[0]?.stderr?.length)
+    const shown = await serverWhen(node, 'crash', ({ replicas }) => replicas[0]?.stderr?.length)
     expect(shown.definition.env).toEqual({ K: '[redacted]' })
     expect(JSON.stringify(shown)).not.toContain('hunter2')
     expect((await cli('server', 'list')).stderr).toContain('login refused [redacted] [redacted]')
-    expect((await call(n2, 'crash__any')).body.error.message).toContain('server "crash" has failed')
-    expect((await api(n1, 'GET /servers/crash/logs?limit=1')).body.lines).toMatchObject([{ node: 'n3' }])
+    expect((await call(node, 'crash__any')).body.error.message).toContain('server "crash" has failed')
+    expect((await api(node, 'GET /servers/crash/logs?limit=1')).body.lines).toMatchObject([{ node: 'n1' }])
 
-    const stream = await fetch(`${n1.url}/v1/servers/crash/logs?follow=true&limit=0`)
-    await api(n1, 'POST /servers/crash/restart')
+    const stream = await fetch(`${node.url}/v1/servers/crash/logs?follow=true&limit=0`)
+    await api(node, 'POST /servers/crash/restart')
     let text = ''
     for await (const chunk of stream.body) if ((text += Buffer.from(chunk).toString()).includes('login refused')) break
     expect(text).toContain('event: line')
 
-    const stored = storedText(n3.dataDir, 'children')
+    const stored = storedText(node.dataDir, 'children')
     expect([stored.includes('crash'), stored.includes('hunter2')]).toEqual([true, false])
-    await api(n1, 'DELETE /servers/crash')
+    await api(node, 'DELETE /servers/crash')
+  })
+
+  it('shows failed lists and omitted entries', async () => {
+    await api(node, 'POST /servers', {
+      name: 'faulty',
+      ...fixture('faulty-lists'),
+      env: { DATABASE: 'hunter2-hunter2' },
+    })
+    await serverWhen(node, 'faulty', ({ problems }) => problems.length === 3)
+    const { stdout } = await cli('server', 'show', 'faulty')
+    for (const problem of ['prompts/list', 'without a name', 'repeats "twice"'])
+      expect(stdout).toMatch(new RegExp(`^problem.n1\t.*${problem}`, 'm'))
+    expect(stdout).not.toContain('hunter2')
   })
 })
 
 describe('config reload', () => {
-  const problemSeenByN1 = (isSeen) =>
-    waitFor('the status of another node', async () => {
-      const { warnings, alerts } = (await api(n1, 'GET /status')).body
-      const warning = warnings.find((text) => text.includes('file of node n2 is not in force'))
-      const alert = alerts.find(({ rule }) => rule === 'reload_failed')
-      return isSeen ? warning && alert?.message === warning && alert : !warning && !alert
-    })
-
-  it('applies nothing of an invalid file, and shows that on every node without quoting the file', async () => {
-    const restore = editConfig(
-      n2,
-      (config) => (Object.assign(config, { log: { level: 'loud' } }).mcpServers.half = echo),
-    )
-    expect((await api(n2, 'POST /config/reload')).status).toBe(400)
-    expect(await names()).not.toContain('half')
-    expect(await problemSeenByN1(true)).toMatchObject({ subject: 'n2', message: expect.not.stringContaining('loud') })
-    restore()
+  it.each([
+    ['shared', {}],
+    ['exclusive', { placement: { exclusive: true } }],
+  ])('makes config reload fail if the new process fails (%s)', async (name, settings) => {
+    const reload = (entry: object, ...flags: string[]) => {
+      editConfig(node, (config) => ((config.mcpServers ??= {})[name] = { ...echo, ...settings, ...entry }))
+      return cli('config', 'reload', ...flags)
+    }
+    await reload({})
+    await hostsOf(node, name)
+    const bad = await reload({ args: ['-e', `setTimeout(() => { ${crashing[1]} }, 500)`] })
+    expect(bad).toMatchObject({ code: 1, stdout: `changed\t${name}\n` })
+    expect(bad.stderr).toContain(`server ${name} still runs its previous definition on n1`)
+    await hostsOf(node, name)
+    expect((await call(node, `${name}__pid`)).status).toBe(200)
+    expect(await cli('config', 'reload')).toMatchObject({ code: 1, stdout: '' })
+    expect((await reload({ env: { FIXED: '1' } })).code).toBe(0)
+    expect(JSON.stringify(await call(node, `${name}__environment`))).toContain('FIXED')
+    expect((await reload({ args: crashing }, '--no-wait')).code).toBe(0)
+    editConfig(node, (config) => delete config.mcpServers[name])
+    await api(node, 'POST /config/reload')
   })
 
-  it('applies the other changes while a key waits for a restart, until the file is in force again', async () => {
-    const restore = editConfig(n2, (config) => {
-      config.gossip = { ...config.gossip, probeIntervalMs: 900 }
-      config.mcpServers.half = echo
-    })
-    expect((await api(n2, 'POST /config/reload')).status).toBe(409)
-    expect(await hostsOf(n1, 'half')).toEqual(['n2'])
-    await waitFor('the key in the status', async () =>
-      (await problemSeenByN1(true)).message.includes('gossip.probeIntervalMs'),
-    )
+  it('says in the status that a key waits for a restart', async () => {
+    const restore = editConfig(node, (config) => (config.gossip = { ...config.gossip, probeIntervalMs: 900 }))
+    expect((await api(node, 'POST /config/reload')).status).toBe(409)
+    await waitFor('the warning', async () => String((await api(node, 'GET /status')).body.warnings).includes('gossip.'))
     expect((await cli('status')).stdout).toMatch(/^warning\t.*gossip.probeIntervalMs needs a restart/m)
     restore()
-    expect((await api(n2, 'POST /config/reload')).body).toMatchObject({ removed: ['half'], settings: [] })
-    await problemSeenByN1(false)
+    await api(node, 'POST /config/reload')
   })
 
-  it('shows that the new definition of a server has failed while its old process serves', async () => {
-    const remove = editConfig(n2, (config) => (config.mcpServers.fragile = echo))
-    await api(n2, 'POST /config/reload')
-    await hostsOf(n1, 'fragile')
-    const repair = editConfig(n2, (config) => (config.mcpServers.fragile.args = ['missing.mjs']))
-    await api(n2, 'POST /config/reload')
-    expect((await problemSeenByN1(true)).message).toContain('mcpServers.fragile has failed')
-    repair()
-    await api(n2, 'POST /config/reload')
-    await problemSeenByN1(false)
-    remove()
-    await api(n2, 'POST /config/reload')
-  })
-
-  it("leaves other servers' calls alone, and makes a server from one node's file discoverable everywhere", async () => {
+  it("follows SIGHUP, and leaves other servers' calls alone", async () => {
     const record = path.join(cluster.dir, 'slow.txt')
-    editConfig(n1, (config) => (config.mcpServers.slow = { ...fixture('slow'), env: { SLOW_RECORD: record } }))
-    await n1.kill('SIGHUP')
-    await hostsOf(n2, 'slow')
-    const pid = await pidOf(n2, 'filed')
-    const inFlight = call(n2, 'slow__count', { steps: 5, delayMs: 100 })
+    editConfig(node, (config) => (config.mcpServers.slow = { ...fixture('slow'), env: { SLOW_RECORD: record } }))
+    await node.kill('SIGHUP')
+    await hostsOf(node, 'slow')
+    const pid = await pidOf(node, 'filed')
+    const inFlight = call(node, 'slow__count', { steps: 5, delayMs: 100 })
     await waitFor('the call to start', () => existsSync(record))
-    const tools = { echo: { requires: ['filed__pid'] } }
-    editConfig(
-      n1,
-      (config) =>
-        (config.mcpServers.geo = { ...echo, env: { A: 'b' }, domains: ['maps'], capabilities: { gpu: 4 }, tools }),
-    )
-    expect((await api(n1, 'POST /config/reload')).body).toMatchObject({ added: ['geo'], changed: [], removed: [] })
+    editConfig(node, (config) => (config.mcpServers.more = echo))
+    expect((await api(node, 'POST /config/reload')).body).toMatchObject({ added: ['more'], changed: [], removed: [] })
     expect(JSON.stringify(await inFlight)).toContain('counted to 5')
-    expect(await pidOf(n2, 'filed')).toBe(pid)
-
-    const geo = await serverWhen(n2, 'geo', ({ health, domains }) => health === 'healthy' && domains.length > 0)
-    expect(geo.definition).toMatchObject({ env: { A: '[redacted]' } })
-    for (const query of ['domain=maps', 'capability=gpu', 'capability=gpu%3D4', 'tool=geo__pid'])
-      expect(await names(query)).toEqual(['geo'])
-    expect(await names('tool=pid&health=healthy')).toEqual(['filed', 'geo'])
-    const matrix = (await api(n2, 'GET /capabilities')).body
-    expect(matrix.tools).toContainEqual({ name: 'pid', servers: ['filed', 'geo'] })
-    expect(matrix.requires).toEqual([{ tool: 'geo__echo', requires: 'filed__pid', available: true }])
+    expect(await pidOf(node, 'filed')).toBe(pid)
   })
 
   it('applies tightened guards to new and to running servers', async () => {
-    await api(n1, 'POST /servers', { name: 'guarded', ...echo, ...on('n2') })
-    await hostsOf(n1, 'guarded')
-    editConfig(n2, (config) => (config.registry.allowCommands = false))
+    await api(node, 'POST /servers', { name: 'guarded', ...echo })
+    await hostsOf(node, 'guarded')
+    const restore = editConfig(node, (config) => (config.registry.allowCommands = false))
     expect(await cli('config', 'reload')).toMatchObject({ code: 0, stdout: 'settings\tregistry.allowCommands\n' })
-    expect((await api(n2, 'POST /servers', { name: 'other', ...echo })).status).toBe(403)
-    await serverWhen(n1, 'guarded', ({ pending }) => pending?.reason.includes('registry.allowCommands'))
+    expect((await api(node, 'POST /servers', { name: 'other', ...echo })).status).toBe(403)
+    await serverWhen(node, 'guarded', ({ pending }) => pending?.reason.includes('registry.allowCommands'))
+    restore()
+    await api(node, 'POST /config/reload')
   })
 
   it('runs registered servers again after a restart, and follows the file with watchConfig', async () => {
-    await api(n1, 'POST /servers', { name: 'kept', ...echo, ...on('n3') })
-    editConfig(n3, (config) => (config.node.watchConfig = true))
-    await n3.restart()
-    await hostsOf(n3, 'kept')
-    const restore = editConfig(n3, (config) => (config.mcpServers.watched = echo))
-    expect(await hostsOf(n2, 'watched')).toEqual(['n3'])
+    const node = await ownNode()
+    await api(node, 'POST /servers', { name: 'kept', ...echo })
+    editConfig(node, (config) => (config.node.watchConfig = true))
+    await node.restart()
+    await hostsOf(node, 'kept')
+    const restore = editConfig(node, (config) => (config.mcpServers = { watched: echo }))
+    await hostsOf(node, 'watched')
     restore()
-    await waitFor('the server to go', async () => !(await names()).includes('watched'), 30_000)
+    await waitFor('the server to go', async () => (await api(node, 'GET /servers/watched')).status === 404)
   })
 })
 
-it('leaves no process of a replaced or removed server behind', async () => {
-  expect(await cluster.stop()).toEqual([])
+it('restores registered servers from a backup, with or without their secrets', async () => {
+  const node = await ownNode()
+  const cli = (...args: string[]) => execCli(args, { env: { QUORATE_URL: node.mcpUrl } })
+  const entry = { ...echo, env: { DATABASE: 'hunter2-hunter2' } }
+  const file = path.join(node.dataDir, '../backup')
+  const restore = async (...flags: string[]) => {
+    await node.kill('SIGKILL')
+    await rm(node.dataDir, { recursive: true })
+    await cli('snapshot', 'restore', file, '--data-dir', node.dataDir, '--node-id', 'n1', ...flags)
+    await node.restart()
+  }
+  await api(node, 'POST /servers', { name: 'only', ...entry, placement: { exclusive: true } })
+  await api(node, 'POST /servers', { name: 'off', ...entry, disabled: true })
+  await hostsOf(node, 'only')
+  await cli('snapshot', 'save', file)
+  expect(await readFile(file, 'latin1')).not.toContain('hunter2')
+
+  await restore()
+  await hostsOf(node, 'only')
+  expect(JSON.stringify(await call(node, 'only__environment'))).toContain('DATABASE')
+  expect((await api(node, 'GET /servers/off')).body).toMatchObject({ source: 'api', status: 'disabled', replicas: [] })
+
+  await restore('--discard-secrets')
+  const failed = await serverWhen(node, 'only', ({ status }) => status === 'failed')
+  expect(failed.replicas[0].reason).toContain('remove the server and add it again')
+  await api(node, 'DELETE /servers/only')
+  expect((await api(node, 'POST /servers', { name: 'only', ...entry })).status).toBe(201)
+  expect(await hostsOf(node, 'only')).toEqual(['n1'])
 })
