@@ -5,11 +5,12 @@ let cluster
 /** The requests about the one task of a server at a URL, with the node that made each. */
 let requests
 let job
+let behavior
 
 beforeEach(async () => {
   requests = []
   job = { taskId: 'job-1', status: 'working', pollInterval: 500 }
-  const behavior = (process) => {
+  behavior = (process) => {
     const answer = (method, reply) => (params) => (requests.push({ method, params, process }), reply())
     return {
       capabilities: { tools: {}, tasks: { cancel: {}, requests: { tools: { call: {} } } } },
@@ -73,6 +74,41 @@ describe('a long call', () => {
     expect(requests.slice(-5).map(({ process }) => process.machine.id)).not.toContain(first)
     job.status = 'completed'
     expect([(await cluster.reach(id)).status, count('start'), count('cancel')]).toEqual(['succeeded', 1, 0])
+  })
+
+  it('hands its task to another node, which asks the same endpoint, when the calling node dies', async () => {
+    const endpoints = ['a', 'b'].map((name) => ({ url: `http://tools/${name}` }))
+    cluster = await startWorkflows({ nodes: 3, server: { command: undefined, endpoints }, behavior })
+    // The task then goes to another endpoint than a node's first call does.
+    job.status = 'completed'
+    await cluster.serveOn(['n1'])
+    await cluster.run({ steps: { train: { tool: 'job' } } })
+    Object.assign(job, { status: 'working' })
+    requests.length = 0
+    const id = await cluster.start({ steps: { train: { tool: 'job' } } })
+    await cluster.until(() => cluster.tables.tasks.get(`${id}/train`)?.toolTask)
+    await cluster.serveOn(['n1', 'n2', 'n3'])
+    cluster.kill('n1')
+    await cluster.until(() => lastCaller() !== 'n1')
+    job.status = 'completed'
+    expect([(await cluster.reach(id)).steps.train.output, count('start')]).toEqual([{ done: true }, 1])
+    expect(new Set(requests.map(({ process }) => process.link.url))).toEqual(new Set(['http://tools/b']))
+  })
+
+  it('shows the message of its task, and cancels the task when the step times out', async () => {
+    job.statusMessage = 'epoch 1'
+    const id = await cluster.start({ steps: { train: { tool: 'job', timeoutMs: '3s', onUnknown: 'fail' } } })
+    await cluster.advance(2000)
+    expect((await cluster.call('run.show', { id })).steps.train.progress.message).toBe('epoch 1')
+    expect((await cluster.reach(id)).error.message).toContain('did not finish within 3000 ms')
+    expect(job.status).toBe('cancelled')
+  })
+
+  it('does not start a task again that the server has forgotten', async () => {
+    const { id } = await start()
+    job = { rpcError: { code: -32_602, message: 'not found' } }
+    expect((await cluster.reach(id, 'paused')).steps.train).toMatchObject({ status: 'unknown', attempts: 1 })
+    expect(count('start')).toBe(1)
   })
 
   it.each(['run.cancel', 'run.terminate'])('gives up its task after %s', async (operation) => {

@@ -303,6 +303,18 @@ describe('fail-over', () => {
     },
   )
 
+  it('collects a call in flight when the leader that owns the run dies', async () => {
+    cluster = await startWorkflows({ nodes: 3 })
+    const owner = cluster.leader
+    await cluster.serveOn([cluster.nodes.find((node) => node !== owner).id])
+    const id = await cluster.start({ steps: chain({ a: call(), b: call({ ms: 1000 }), c: call() }) })
+    await started(2)
+    expect(cluster.tables.runs.get(id).owner.node).toBe(owner.id)
+    cluster.kill(owner.id)
+    await cluster.reach(id, 'succeeded')
+    expect(cluster.keys()).toEqual(['a', 'b', 'c'])
+  })
+
   it('resumes by itself when a node that was cut off returns with the result', async () => {
     cluster = await startWorkflows({ nodes: 3 })
     await cluster.serveOn(['n3'])

@@ -12,10 +12,17 @@ const server = (node) => ({ ...scriptCommand('files-server'), placement: { where
 let cluster, n1, n2, n3
 let workflows = 0
 
+const untilServing = () =>
+  waitFor(
+    'the servers',
+    async () => (await api(n3, 'GET /v1/servers')).servers.filter(({ isServing }) => isServing).length === 2,
+    100_000,
+  )
+
 beforeAll(async () => {
   cluster = await startLocalCluster({ nodes: 3, servers: { a: server('n1'), b: server('n2') } })
   ;[n1, n2, n3] = cluster.nodes
-  await waitFor('the tools', async () => (await api(n3, 'GET /v1/tools')).tools.length === 8, 100_000)
+  await untilServing()
 }, 120_000)
 
 afterAll(() => cluster?.stop())
@@ -148,6 +155,7 @@ describe('workflow files', { timeout: 120_000 }, () => {
     })
     await waitForRun(n3, id, ({ steps }) => steps.gate.status === 'waiting')
     await n1.kill('SIGKILL')
+    onTestFinished(() => n1.restart().then(untilServing))
     await waitFor('the approval', () => api(n3, `POST /v1/runs/${id}/approve`, {}).catch(() => false), 60_000)
     const { steps } = await ended(id)
     expect(steps.use.output.sha256).toBe(steps.make.output.sha256)
