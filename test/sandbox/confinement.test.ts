@@ -1,6 +1,6 @@
 import { existsSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster, type LocalCluster, type LocalNode } from '../../scripts/lib/local-cluster.ts'
 import { isRunning } from '../../scripts/lib/processes.ts'
 import { api, call, editConfig, hostsOf, serverWhen } from '../e2e/server-api.ts'
@@ -407,15 +407,25 @@ describe('a reload', () => {
   })
 
   it('stops a registered server whose script is no longer allowed', async () => {
-    editConfig(node, (config) => (config.registry.allowPaths = [at('shared')]))
+    await api(node, 'POST /servers', { name: 'revoked', ...inspector })
+    await hostsOf(node, 'revoked')
+    const restore = editConfig(node, (config) => (config.registry.allowPaths = [at('shared')]))
+    onTestFinished(() => (restore(), api(node, 'POST /config/reload', {})))
     await api(node, 'POST /config/reload', {})
-    await waitFor('the server to stop', () => isDown('bounded'))
+    await waitFor('the server to stop', () => isDown('revoked'))
   })
 })
 
 it('ends a server and its daemons when the node is killed', async () => {
-  await ask('wide__lingerUntilTerminated', { path: at('unused') })
-  await ask('wide__daemon')
+  const own = await startLocalCluster({
+    nodes: 1,
+    servers: { wide: { ...inspector, sandbox: { write: [at('work')], allowHosts: ['127.0.0.1'] } } },
+  })
+  onTestFinished(() => own.stop())
+  const [node] = own.nodes
+  await hostsOf(node, 'wide')
+  await inspect(node, 'wide__lingerUntilTerminated', { path: at('work/unused') })
+  await inspect(node, 'wide__daemon')
   const children = node.children()
   expect(children.length).toBeGreaterThan(3)
   await node.kill('SIGKILL')

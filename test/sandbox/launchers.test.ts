@@ -4,7 +4,7 @@ import { beforeAll, expect, it } from 'vitest'
 import { run, succeeds, useTeamCluster } from '../e2e/servers/user-volume-bed.ts'
 import { directoryWith } from './helpers.ts'
 
-useTeamCluster('sandboxed')
+useTeamCluster('sandboxed', { nodes: 1 })
 
 const quick = ['--set', 'rollout.healthyMs=0']
 const upload = directoryWith({

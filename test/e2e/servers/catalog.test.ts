@@ -95,7 +95,7 @@ async function namesOn(at: string): Promise<string[]> {
   return tools.map((tool) => tool.name)
 }
 
-describe('the URLs of a node', () => {
+describe('the URLs of a node, until a server stops', { shuffle: false }, () => {
   it('show the allowed entries, prefixed with their server where needed', async () => {
     expect(await namesOn('/mcp')).toEqual(['hidden__say', 'kept__echo', 'kept__say', 'program__echo'])
     expect(await namesOn('/mcp/group/g')).toEqual(['kept__echo', 'program__echo', 'say'])

@@ -56,7 +56,8 @@ afterAll(async () => {
 })
 
 it('gives the official client a 1.2 MB catalog with malformed entries in one page', async () => {
-  const names = await toolNames()
+  // Another test deploys those.
+  const names = (await toolNames()).filter((name) => !name.endsWith('__second'))
   expect(names).toHaveLength(406)
   expect(names.filter((name) => !/^[\w.-]{1,64}$/.test(name))).toEqual([])
 })

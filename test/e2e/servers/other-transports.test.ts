@@ -3,7 +3,7 @@ import { SSEClientTransport } from '@modelcontextprotocol/sdk/client/sse.js'
 import { StdioClientTransport } from '@modelcontextprotocol/sdk/client/stdio.js'
 import type { Transport } from '@modelcontextprotocol/sdk/shared/transport.js'
 import { CreateMessageRequestSchema, ProgressNotificationSchema } from '@modelcontextprotocol/sdk/types.js'
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import type { LocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
@@ -29,10 +29,14 @@ beforeAll(async () => {
     echo: on3('echo'),
   }
   cluster = await startLocalCluster({ nodes: 3, servers })
+})
+
+// Some tests restart a node.
+beforeEach(async () => {
   for (const node of cluster.nodes)
-    await waitFor('the servers in every catalog', async () => {
-      const tools = JSON.stringify(await getJson(`${node.url}/v1/tools`))
-      return Object.keys(servers).every((name) => tools.includes(`"${name}__`))
+    await waitFor('the servers on every node', async () => {
+      const { servers } = (await getJson(`${node.url}/v1/servers`)) as { servers: { isServing: boolean }[] }
+      return servers.filter(({ isServing }) => isServing).length === 4
     })
 })
 

@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process'
 import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { promisify } from 'node:util'
-import { expect, it } from 'vitest'
+import { describe, expect, it } from 'vitest'
 import { api, hostsOf } from '../server-api.ts'
 import {
   cluster,
@@ -48,94 +48,105 @@ async function lock(dependencies: object): Promise<void> {
   write('package-lock.json', text.replace(`${registry.url}part/`, 'https://registry.npmjs.org/part/'))
 }
 
-it('is installed once from its lock file, and then changes, moves and rolls back without the registry', async () => {
-  const spy = `require('fs').writeFileSync('seen', JSON.stringify(process.env) + require('fs').readFileSync(process.env.INIT_CWD + '/.npmrc'))`
-  registry.publish(
-    { name: 'native', version: '1.0.0', hasInstallScript: true, scripts: { install: 'node spy.js' } },
-    { 'spy.js': spy },
-  )
-  registry.publish({ name: 'compiler', version: '1.0.0' })
-  write('.gitignore', 'build\n')
-  build(1)
-  await lock({ part: '^1', native: '^1' })
-  write('.npmrc', `${registry.url.replace('http:', '')}:_authToken=\${ACME_TOKEN}\n`)
-  write('node_modules/part/index.js', `module.exports = 'of the developer'`)
-  publishPart('1.1.0')
-  const entry = [
-    '--volume',
-    '-e',
-    `ACME_TOKEN=${token}`,
-    '-e',
-    'DB_PASSWORD=of-the-server',
-    '--set',
-    'rollout.healthyMs=0',
-  ]
-  const added = await quorate('server', 'add', ...upload, '--install', ...entry, '--', 'node', 'build/index.mjs')
-  expect(added).toMatchObject({
-    code: 0,
-    stderr: expect.stringContaining('has its dependencies from package-lock.json'),
+describe('a project with a lock file', { shuffle: false }, () => {
+  it('is installed once from its lock file, and then changes, moves and rolls back without the registry', async () => {
+    const spy = `require('fs').writeFileSync('seen', JSON.stringify(process.env) + require('fs').readFileSync(process.env.INIT_CWD + '/.npmrc'))`
+    registry.publish(
+      { name: 'native', version: '1.0.0', hasInstallScript: true, scripts: { install: 'node spy.js' } },
+      { 'spy.js': spy },
+    )
+    registry.publish({ name: 'compiler', version: '1.0.0' })
+    registry.requests.length = 0
+    write('.gitignore', 'build\n')
+    build(1)
+    await lock({ part: '^1', native: '^1' })
+    write('.npmrc', `${registry.url.replace('http:', '')}:_authToken=\${ACME_TOKEN}\n`)
+    write('node_modules/part/index.js', `module.exports = 'of the developer'`)
+    publishPart('1.1.0')
+    const entry = [
+      '--volume',
+      '-e',
+      `ACME_TOKEN=${token}`,
+      '-e',
+      'DB_PASSWORD=of-the-server',
+      '--set',
+      'rollout.healthyMs=0',
+    ]
+    const added = await quorate('server', 'add', ...upload, '--install', ...entry, '--', 'node', 'build/index.mjs')
+    expect(added).toMatchObject({
+      code: 0,
+      stderr: expect.stringContaining('has its dependencies from package-lock.json'),
+    })
+    expect(added.stderr).not.toContain('warning')
+    expect(await answer()).toEqual([1, '1.0.0'])
+    expect(registry.requests.filter((each) => each.endsWith('.tgz')).toSorted()).toEqual([
+      'native/-/1.0.0.tgz',
+      'part/-/1.0.0.tgz',
+    ])
+    const seen = await run('tickets', `return fs.readFileSync('node_modules/native/seen', 'utf8')`)
+    expect([seen.includes('npm_lifecycle_event'), seen.includes(token), seen.includes('of-the-server')]).toEqual([
+      true,
+      false,
+      false,
+    ])
+    await run('tickets', `fs.writeFileSync('tickets.db', 'saved')`, { tool: 'write' })
+
+    await registry.stop()
+    build(2)
+    expect(await quorate('server', 'update', ...upload)).toMatchObject({ code: 0 })
+    expect(await answer()).toEqual([2, '1.0.0'])
+
+    await registry.resume()
+    build(3)
+    await lock({ part: '^1.1', native: '^1' })
+    await registry.stop()
+    const failed = await quorate('server', 'update', ...upload)
+    // npm words the reason in two ways, depending on whether the proxy's close or its reset arrives first.
+    const cause = /npm error code ECONN[^]*failed to install.*request to \S+\/part\/\S+ failed, reason: /
+    expect(failed).toMatchObject({ code: 1, stderr: expect.stringMatching(cause) })
+    expect(await answer()).toEqual([2, '1.0.0'])
+
+    await registry.resume()
+    expect(await quorate('server', 'update', ...upload)).toMatchObject({ code: 0 })
+    expect(await answer()).toEqual([3, '1.1.0'])
+
+    await registry.stop()
+    expect(await quorate('server', 'rollback', 'tickets')).toMatchObject({ code: 0 })
+    const [host] = await hostsOf(running(), 'tickets')
+    await cluster.node(host).kill('SIGKILL')
+    expect(await answer()).toEqual([2, '1.0.0'])
+    expect(await run('tickets', `return fs.readFileSync('tickets.db', 'utf8')`)).toBe('saved')
+    await registry.resume()
   })
-  expect(added.stderr).not.toContain('warning')
-  expect(await answer()).toEqual([1, '1.0.0'])
-  expect(registry.requests.filter((each) => each.endsWith('.tgz')).toSorted()).toEqual([
-    'native/-/1.0.0.tgz',
-    'part/-/1.0.0.tgz',
-  ])
-  const seen = await run('tickets', `return fs.readFileSync('node_modules/native/seen', 'utf8')`)
-  expect([seen.includes('npm_lifecycle_event'), seen.includes(token), seen.includes('of-the-server')]).toEqual([
-    true,
-    false,
-    false,
-  ])
-  await run('tickets', `fs.writeFileSync('tickets.db', 'saved')`, { tool: 'write' })
 
-  await registry.stop()
-  build(2)
-  expect(await quorate('server', 'update', ...upload)).toMatchObject({ code: 0 })
-  expect(await answer()).toEqual([2, '1.0.0'])
-
-  await registry.resume()
-  build(3)
-  await lock({ part: '^1.1', native: '^1' })
-  await registry.stop()
-  const failed = await quorate('server', 'update', ...upload)
-  // npm words the reason in two ways, depending on whether the proxy's close or its reset arrives first.
-  const cause = /npm error code ECONN[^]*failed to install.*request to \S+\/part\/\S+ failed, reason: /
-  expect(failed).toMatchObject({ code: 1, stderr: expect.stringMatching(cause) })
-  expect(await answer()).toEqual([2, '1.0.0'])
-
-  await registry.resume()
-  expect(await quorate('server', 'update', ...upload)).toMatchObject({ code: 0 })
-  expect(await answer()).toEqual([3, '1.1.0'])
-
-  await registry.stop()
-  expect(await quorate('server', 'rollback', 'tickets')).toMatchObject({ code: 0 })
-  const [host] = await hostsOf(running(), 'tickets')
-  await cluster.node(host).kill('SIGKILL')
-  expect(await answer()).toEqual([2, '1.0.0'])
-  expect(await run('tickets', `return fs.readFileSync('tickets.db', 'utf8')`)).toBe('saved')
-  await registry.resume()
-})
-
-it('names --install if a module is missing, and a lock file that is out of date', async () => {
-  const added = await quorate(
-    'server',
-    'add',
-    'plain',
-    ...upload.slice(1),
-    '--no-wait',
-    '--',
-    'node',
-    'build/index.mjs',
-  )
-  expect(added.stderr).toMatch(/depends on "native", which node_modules lacks.*--install/)
-  write('package.json', JSON.stringify({ dependencies: { part: '1.0.0' } }))
-  const stale = await quorate('server', 'update', 'plain', ...upload.slice(1), '--install', '-e', `ACME_TOKEN=${token}`)
-  expect(stale.stderr).toContain('package-lock.json does not match package.json')
-  expect(stale.stderr).toMatch(/lock file's part@\S+ does not satisfy part@1\.0\.0/)
-  const declined = await quorate('server', 'update', 'plain', '--no-install', '--no-wait')
-  expect(declined.code).toBe(0)
-  expect((await api(running(), 'GET /servers/plain')).body.definition.package).not.toHaveProperty('install')
+  it('names --install if a module is missing, and a lock file that is out of date', async () => {
+    const added = await quorate(
+      'server',
+      'add',
+      'plain',
+      ...upload.slice(1),
+      '--no-wait',
+      '--',
+      'node',
+      'build/index.mjs',
+    )
+    expect(added.stderr).toMatch(/depends on "native", which node_modules lacks.*--install/)
+    write('package.json', JSON.stringify({ dependencies: { part: '1.0.0' } }))
+    const stale = await quorate(
+      'server',
+      'update',
+      'plain',
+      ...upload.slice(1),
+      '--install',
+      '-e',
+      `ACME_TOKEN=${token}`,
+    )
+    expect(stale.stderr).toContain('package-lock.json does not match package.json')
+    expect(stale.stderr).toMatch(/lock file's part@\S+ does not satisfy part@1\.0\.0/)
+    const declined = await quorate('server', 'update', 'plain', '--no-install', '--no-wait')
+    expect(declined.code).toBe(0)
+    expect((await api(running(), 'GET /servers/plain')).body.definition.package).not.toHaveProperty('install')
+  })
 })
 
 it("keeps all that the project's own install script has generated", async () => {

@@ -1,11 +1,11 @@
-/** Three nodes with an admin and two users, for packages that get user volumes. */
+/** Nodes with an admin and two users, for packages that get user volumes. */
 import { expect } from 'vitest'
 import { apiKeysOf, keyOf, send, sendUntil } from '../security/principals.ts'
 import { cluster, quorateWith, running, token, usePackageCluster } from './package-bed.ts'
 
-export function useTeamCluster(allowCommands: true | 'sandboxed', registry = {}) {
+export function useTeamCluster(allowCommands: true | 'sandboxed', { registry = {}, nodes = 3 } = {}) {
   const apiKeys = apiKeysOf({ admin: 'admin', ada: 'client', bob: 'client' })
-  usePackageCluster(() => ({ config: { registry: { allowCommands, ...registry }, auth: { apiKeys } } }))
+  usePackageCluster(() => ({ nodes, config: { registry: { allowCommands, ...registry }, auth: { apiKeys } } }))
 }
 
 export const admin = (...args: string[]) => quorateWith({ QUORATE_API_KEY: keyOf('admin') }, ...args)
