@@ -120,6 +120,33 @@ describe('one restored image beside two running nodes', () => {
     }),
   )
 
+  it('is noticed although it was the leader, whose successor has no acknowledgement from it', () =>
+    play(async (cluster) => {
+      const old = leaderOf(cluster)
+      const [other, crashed] = cluster.machines.filter((machine) => machine !== old)
+      const quarantineOf = async (machine) => (await cluster.admin('GET /status', undefined, { machine })).quarantine
+      const restore = imageOf(old)
+      await put(cluster, old, 'kept')
+      old.kill()
+      await cluster.time.sleep(5000)
+      await put(cluster, other, 'later')
+      restore(old)
+      await cluster.start()
+      await cluster.waitFor('the repair', async () => (await quarantineOf(old))?.over)
+      expect((await quarantineOf(old)).why).toMatch(/old copy.*n\d remembers/)
+      expect(await keysOn(cluster, old)).toEqual(['first', 'kept', 'later'])
+
+      crashed.kill()
+      await cluster.time.sleep(5000)
+      await put(cluster, old, 'needs-the-repaired-node')
+      await cluster.start()
+      expect(await quarantineOf(crashed)).toBeNull()
+      const complaints = cluster.lines.filter(({ event }) => ['entries-lost', 'frame-rejected'].includes(event))
+      expect(new Set(complaints.map(({ node, event }) => `${node} ${event}`))).toEqual(
+        new Set([`${old.id} entries-lost`]),
+      )
+    }))
+
   it('is repaired after one more start if no peer remembers more than the log', () =>
     play(async (cluster, n1, n2, n3) => {
       const restore = imageOf(n3)

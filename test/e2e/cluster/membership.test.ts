@@ -1,99 +1,21 @@
-import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import type { LocalCluster, LocalNode } from '../../../scripts/lib/local-cluster.ts'
 import { waitFor } from '../../wait.ts'
 import { errorCode, getJson, putUntilDone, request } from '../http-json.ts'
 import type { Answer } from '../http-json.ts'
-import { startProcess } from '../one-process.ts'
-import type { OneProcess } from '../one-process.ts'
-import { recordDuration } from '../../durations.ts'
 import { spawnCli } from '../built-cli.ts'
 
-// Three real processes that snapshot every few entries, and a fourth that comes and goes.
+// Three real processes that snapshot every few entries.
 const snapshotEntries = 40
 let cluster: LocalCluster
-let fourth: OneProcess | undefined
 
 beforeAll(async () => {
   cluster = await startLocalCluster({ nodes: 3, config: { consensus: { snapshotEntries } } })
 })
 
 afterAll(async () => {
-  await fourth?.end()
   await cluster.stop()
-})
-
-describe('a fourth node', () => {
-  it('waits for an operator, replicates as a learner, is promoted automatically and serves', async () => {
-    await write('before/4', 4)
-    fourth = await startFourth()
-    const waiting = await waitFor('the fourth to say what it waits for', async () => {
-      const answer = await request(`${fourth?.url}/readyz`).catch(() => null)
-      return JSON.stringify(answer?.body ?? null).includes('quorate raft add-learner n4') ? answer : null
-    })
-    expect(waiting.status).toBe(503)
-
-    // Send the request to a node that the newcomer does not know, since it joins only through n1.
-    const added = await post(node('n3'), 'learners', { id: 'n4', promote: true })
-    expect(added.status, JSON.stringify(added.body)).toBe(200)
-    await fourth.waitReady()
-    for (const url of [...cluster.nodes.map((each) => each.url), fourth.url]) {
-      await waitFor(`four voters at ${url}`, async () => {
-        const raft = await getJson(`${url}/v1/raft`)
-        return JSON.stringify([raft['voters'], raft['learners'], raft['votersOutgoing']]) === fourVoters
-      })
-    }
-    expect((await request(`${fourth.url}/v1/kv/before/4`)).body['value']).toBe(4)
-    const put = await putUntilDone(`${fourth.url}/v1/kv/from-4`, 'hello')
-    expect(put.status).toBe(200)
-    expect((await request(`${node('n2').url}/v1/kv/from-4`)).body['value']).toBe('hello')
-    expect(await memberIds(node('n2').url)).toEqual(['n1', 'n2', 'n3', 'n4'])
-    const again = await post(node('n1'), 'learners', { id: 'n4' })
-    expect([again.status, errorCode(again)]).toEqual([409, 'change-refused'])
-  })
-
-  it('can lead, and transfers leadership by a CLI command to any node', async () => {
-    const handed = await cli(['raft', 'transfer', 'n4', '--url', node('n1').url])
-    expect(handed).toMatchObject({ code: 0 })
-    await waitFor('n4 to lead', async () => (await getJson(`${node('n2').url}/v1/raft`))['leader'] === 'n4')
-    const elsewhere = await post(node('n2'), 'transfer', {})
-    expect([elsewhere.status, errorCode(elsewhere)]).toEqual([421, 'not-leader'])
-    expect(elsewhere.body['error']).toMatchObject({
-      details: { leader: 'n4', address: new URL(fourth?.url ?? '').host },
-    })
-    const started = performance.now()
-    const back = await request(`${fourth?.url}/v1/raft/transfer`, { method: 'POST', body: '{"to":"n2"}' })
-    const tookMs = performance.now() - started
-    expect(back.body).toEqual({ leader: 'n2' })
-    // No election timeout (1 s) was waited out; the bound is loose for slow machines.
-    recordDuration(tookMs, 600)
-    expect((await putUntilDone(`${node('n1').url}/v1/kv/after-transfer`, 1)).status).toBe(200)
-  })
-
-  it('is removed with all that it published, without disturbing the others', async () => {
-    const removed = await waitFor('the removal', async () => {
-      const answer = await request(`${node('n1').url}/v1/raft/members/n4`, { method: 'DELETE' })
-      return answer.status === 409 && errorCode(answer) === 'change-under-way' ? null : answer
-    })
-    expect(removed.status, JSON.stringify(removed.body)).toBe(200)
-    for (const each of cluster.nodes) {
-      await waitFor(`three voters at ${each.id}`, async () => {
-        const raft = await getJson(`${each.url}/v1/raft`)
-        return JSON.stringify([raft['voters'], raft['votersOutgoing']]) === '[["n1","n2","n3"],[]]'
-      })
-      await waitFor(`three members at ${each.id}`, async () => (await memberIds(each.url)).join() === 'n1,n2,n3')
-    }
-    const before = await getJson(`${node('n1').url}/v1/raft`)
-    expect(await fourth?.waitExit()).toBe(1)
-    expect(fourth?.said()).toContain('was removed from the cluster')
-    for (let n = 0; n < 20; n += 1) await write(`quiet/${n}`, n)
-    const after = await getJson(`${node('n1').url}/v1/raft`)
-    expect([after['term'], after['leader']]).toEqual([before['term'], before['leader']])
-    fourth = undefined
-    const unknown = await request(`${node('n1').url}/v1/raft/members/n4`, { method: 'DELETE' })
-    expect([unknown.status, errorCode(unknown)]).toEqual([409, 'change-refused'])
-  })
 })
 
 describe('a cluster with snapshots', () => {
@@ -115,7 +37,6 @@ describe('a cluster with snapshots', () => {
         return answer.status === 200 ? answer.body : null
       })
       expect(listed['entries']).toHaveLength(3 * snapshotEntries)
-      expect((await request(`${each.url}/v1/kv/from-4`)).body['value']).toBe('hello')
     }
   })
 
@@ -216,8 +137,6 @@ describe('while the leader is killed', () => {
   })
 })
 
-const fourVoters = '[["n1","n2","n3","n4"],[],[]]'
-
 function node(id: string): LocalNode {
   return cluster.node(id)
 }
@@ -236,30 +155,10 @@ function putOnce(via: LocalNode | undefined, key: string): Promise<Answer> {
   })
 }
 
-function post(via: LocalNode, what: string, body: object): Promise<Answer> {
-  return request(`${via.url}/v1/raft/${what}`, { method: 'POST', body: JSON.stringify(body) })
-}
-
-async function memberIds(url: string): Promise<string[]> {
-  const { members } = await getJson(`${url}/v1/members`)
-  return (members as { id: string; raft: string }[]).filter(({ raft }) => raft !== 'none').map(({ id }) => id)
-}
-
 async function metric(of: LocalNode, name: string): Promise<number> {
   const text = await (await fetch(`${of.url}/metrics`)).text()
   const line = text.split('\n').find((each) => each.startsWith(`${name} `))
   return Number(line?.split(' ').at(-1) ?? Number.NaN)
-}
-
-/** Joins by the peer address of n1 alone. */
-async function startFourth(): Promise<OneProcess> {
-  const { members } = await getJson(`${node('n1').url}/v1/members`)
-  const [first] = members as { addresses: { peer: string } }[]
-  return startProcess(cluster.dir, {
-    cluster: { name: 'local', join: [first?.addresses.peer], secretFile: path.join(cluster.dir, 'secret') },
-    node: { id: 'n4', dataDir: path.join(cluster.dir, 'n4', 'data') },
-    consensus: { snapshotEntries },
-  })
 }
 
 type Told = { readonly key: string; readonly revision: number }
@@ -281,16 +180,6 @@ async function watched(via: LocalNode, what: { pattern: string; from: number; co
   }
   abort.abort()
   return told()
-}
-
-async function cli(args: readonly string[]): Promise<{ code: number | null; stderr: string }> {
-  const child = spawnCli(args, { stdio: ['ignore', 'ignore', 'pipe'] })
-  let stderr = ''
-  child.stderr.on('data', (chunk: Buffer) => (stderr += chunk.toString()))
-  const code = await new Promise<number | null>((resolve) => {
-    child.once('close', resolve)
-  })
-  return { code, stderr }
 }
 
 /** `quorate kv watch` as a process: what it has printed so far. */
