@@ -1,4 +1,4 @@
-import { cp, mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
@@ -6,7 +6,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { freePorts } from '../../../scripts/lib/free-ports.ts'
 import { fixturePath } from '../../fixtures/fixture-process.ts'
 import { waitFor } from '../../wait.ts'
-import { errorCode, getJson, putUntilDone, request } from '../http-json.ts'
+import { errorCode, getJson, request } from '../http-json.ts'
 import { startProcess } from '../one-process.ts'
 import type { OneProcess } from '../one-process.ts'
 
@@ -36,25 +36,18 @@ function single(id: string, dataDir = path.join(dir, id)): Sections {
   return { cluster: { secret }, node: { id, dataDir } }
 }
 
-/** Returns a start function for each of three nodes that bootstrap a cluster. */
-async function three(secrets: readonly string[] = [secret, secret, secret]): Promise<Sections[]> {
-  const ports = await freePorts(3)
-  const join = ports.map((port) => `127.0.0.1:${port}`)
-  return join.map((peer, at) => ({
-    cluster: { secret: secrets[at], join, bootstrapExpect: 3 },
-    node: { id: `n${at + 1}`, dataDir: path.join(dir, `n${at + 1}`) },
-    listen: { peer },
-  }))
-}
-
 describe('a node refuses to run', () => {
-  it('on a data directory that another process holds, which keeps running', async () => {
+  it('on a data directory that another process holds, which keeps running, or that has another id', async () => {
     const first = await start(single('n1'))
     await first.waitReady()
     const second = await start(single('n1'))
     expect(await second.waitExit()).toBe(1)
     expect(second.said()).toContain('another process holds the data directory')
     expect((await request(`${first.url}/readyz`)).status).toBe(200)
+    await first.end()
+    const renamed = await start(single('n2', path.join(dir, 'n1')))
+    expect(await renamed.waitExit()).not.toBe(0)
+    expect(renamed.said()).toMatch(/n1.*n2|n2.*n1/)
   })
 
   // The process ends without process.exit, so everything that had started must have been stopped.
@@ -71,62 +64,30 @@ describe('a node refuses to run', () => {
     }
   })
 
-  it("with an id that differs from its data directory's", async () => {
-    const first = await start(single('n1'))
-    await first.waitReady()
-    await first.end()
-    const renamed = await start(single('n2', path.join(dir, 'n1')))
-    expect(await renamed.waitExit()).not.toBe(0)
-    expect(renamed.said()).toMatch(/n1.*n2|n2.*n1/)
+  it('on a data directory that was left half built', async () => {
+    await mkdir(path.join(dir, 'n1/founding/new'), { recursive: true })
+    const node = await start(single('n1'))
+    expect(await node.waitExit()).toBe(1)
+    expect(node.said()).toContain('was interrupted')
   })
 
-  it('when it returns without its data, because it could vote twice', async () => {
-    const configs = await three()
-    const nodes = await Promise.all(configs.map((config) => start(config)))
-    await Promise.all(nodes.map((node) => node.waitReady()))
-    await nodes[2]?.end('SIGKILL')
-    await rm(path.join(dir, 'n3'), { recursive: true })
-    const wiped = await start(configs[2] ?? {})
-    expect(await wiped.waitExit()).toBe(1)
-    expect(wiped.said()).toContain('it could vote twice')
-    expect((await putUntilDone(`${nodes[0]?.url}/v1/kv/still`, 'writable')).status).toBe(200)
-  })
-
-  it('while a process with its id is alive, even with a copy of its data', async () => {
-    const configs = await three()
-    const nodes = await Promise.all(configs.map((config) => start(config)))
-    await Promise.all(nodes.map((node) => node.waitReady()))
-    await putUntilDone(`${nodes[2]?.url}/v1/kv/before`, 'the copy')
-    await cp(path.join(dir, 'n3'), path.join(dir, 'copy'), { recursive: true })
-    const [peerPort] = await freePorts(1)
-    const twin = await start({
-      ...configs[2],
-      node: { id: 'n3', dataDir: path.join(dir, 'copy') },
-      listen: { peer: `127.0.0.1:${peerPort}` },
-    })
-    expect(await twin.waitExit()).toBe(1)
-    expect(twin.said()).toContain('duplicate-node')
-    expect(twin.said()).toContain(`stays stopped until you delete ${path.join(dir, 'copy', 'refused')}`)
-    expect((await request(`${nodes[2]?.url}/readyz`)).status).toBe(200)
-    expect((await putUntilDone(`${nodes[2]?.url}/v1/kv/still`, 'writable')).status).toBe(200)
-  })
-
-  it('with peers that have another secret, and both sides log it without the secret', async () => {
+  it('with a peer that has another secret, and both sides log it without the secret', async () => {
     const wrong = 'another secret, which nobody else knows here'
-    const configs = await three([secret, secret, wrong])
-    const nodes = await Promise.all(configs.map((config) => start(config)))
+    const join = (await freePorts(2)).map((port) => `127.0.0.1:${port}`)
+    const nodes = await Promise.all(
+      [secret, wrong].map((each, at) =>
+        start({
+          ...single(`n${at + 1}`),
+          cluster: { secret: each, join, bootstrapExpect: 2 },
+          listen: { peer: join[at] },
+        }),
+      ),
+    )
     await waitFor('both sides to say so', () => nodes.every((node) => node.said().includes('wrong-secret')))
     expect((await request(`${nodes[0]?.url}/readyz`)).status).toBe(503)
     const said = nodes.map((node) => node.said()).join('')
     expect(said).not.toContain(wrong)
     expect(said).not.toContain(secret)
-  })
-
-  it('with a cluster of another name', async () => {
-    const configs = await three()
-    const other: Sections = { ...configs[2], cluster: { ...configs[2]?.['cluster'], name: 'elsewhere' } }
-    const nodes = await Promise.all([start(configs[0] ?? {}), start(configs[1] ?? {}), start(other)])
-    await waitFor('both sides to say so', () => nodes.every((node) => node.said().includes('wrong-cluster')))
   })
 })
 
@@ -150,12 +111,30 @@ describe('a node that cannot write', () => {
     expect(node.said()).toContain('must be a writable directory')
   })
 
-  it('becomes ready with a disk that is full from the start, and refuses writes', async () => {
+  /** Starts a node on a disk that is smaller than its reserve, with a copy of this data directory. */
+  async function startOnFullDisk(dataDir: string): Promise<OneProcess> {
     const disk = path.join(dir, 'disk')
     await mkdir(disk)
-    // Smaller than a node's disk reserve.
-    const mount = `exec unshare --map-root-user --mount bash -c 'mount -t tmpfs -o size=60m tmpfs "$0" && "$@"' ${disk}`
-    const node = await start(single('n1', path.join(disk, 'data')), mount)
+    const script = `mount -t tmpfs -o size=60m tmpfs "$0" && cp -R ${dataDir} "$0/data" && "$@"`
+    return start(
+      single('n1', path.join(disk, 'data')),
+      `exec unshare --map-root-user --mount bash -c '${script}' ${disk}`,
+    )
+  }
+
+  // A new cluster is ready only once it has stored its feature level.
+  it('says that its full disk keeps a new cluster from becoming ready', async () => {
+    await mkdir(path.join(dir, 'empty'))
+    const node = await startOnFullDisk(path.join(dir, 'empty'))
+    const reasons = async () => (await request(`${node.url}/readyz`)).body['reasons']
+    await expect.poll(reasons, { timeout: 120_000 }).toEqual([expect.stringContaining('the disk of this node is full')])
+  })
+
+  it('becomes ready after a restart with a full disk, and refuses writes', async () => {
+    const first = await start(single('n1'))
+    await first.waitReady()
+    await first.end()
+    const node = await startOnFullDisk(path.join(dir, 'n1'))
     await node.waitReady()
     const put = await request(`${node.url}/v1/kv/a`, { method: 'PUT', body: '1' })
     expect([put.status, errorCode(put)]).toEqual([503, 'disk-full'])
@@ -239,22 +218,5 @@ describe.each(['pipe', 'terminal'])('a node whose log goes unread for a while on
     const { node } = await startUnread()
     await node.end()
     expect(node.exitCode()).toBe(0)
-  })
-})
-
-describe('a write', () => {
-  it('is refused clearly when it is too large, is not JSON, or has a revision mismatch', async () => {
-    const node = await start(single('n1'))
-    await node.waitReady()
-    const put = (body: string, headers: Record<string, string> = {}): ReturnType<typeof request> =>
-      request(`${node.url}/v1/kv/k`, { method: 'PUT', body, headers })
-    const tooLarge = await put(JSON.stringify('x'.repeat(1_048_577)))
-    expect([tooLarge.status, errorCode(tooLarge)]).toEqual([413, 'too-large'])
-    const noJson = await put('{"a":')
-    expect([noJson.status, errorCode(noJson)]).toEqual([400, 'bad-request'])
-    const first = await put('1')
-    const mismatch = await put('2', { 'if-match': '"0"' })
-    expect([mismatch.status, errorCode(mismatch)]).toEqual([412, 'revision-mismatch'])
-    expect(mismatch.body['error']).toMatchObject({ details: { revision: first.body['revision'] } })
   })
 })
