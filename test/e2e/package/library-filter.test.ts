@@ -5,7 +5,7 @@ import path from 'node:path'
 import { createMCPClient } from '@ai-sdk/mcp'
 import { McpServer } from '@modelcontextprotocol/sdk/server/mcp.js'
 import { ListRootsResultSchema } from '@modelcontextprotocol/sdk/types.js'
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
+import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { authenticate, openClient, textOf } from '../../library/helpers.ts'
 import { waitFor } from '../../wait.ts'
 import { modernRequest } from '../modern-client.ts'
@@ -22,7 +22,8 @@ function start(name, mcp, options) {
 
 describe('a node with a filter', () => {
   let node
-  let filter = ({ server, tool, session }) => session.team === 'red' || (server === 'open' && tool !== 'wipe')
+  const byTeam = ({ server, tool, session }) => session.team === 'red' || (server === 'open' && tool !== 'wipe')
+  let filter = byTeam
   const app = new FastMCP({ name: 'app', version: '1.0.0' })
   const as = (user) => ({ authorization: `Bearer ${user}` })
   const modern = (user, method, params, meta) =>
@@ -45,6 +46,7 @@ describe('a node with a filter', () => {
     })
     await Promise.all([node.mount('open', app), node.mount('hidden', hidden)])
   })
+  afterEach(() => (filter = byTeam))
   afterAll(() => node.close({ drain: false }))
 
   it.each([
@@ -105,6 +107,7 @@ describe('a node with a filter', () => {
     filter = () => true
     const roots = (server, { session, principal }) => [`file:///${server}/${session?.team}/${principal?.roles}`]
     await node.mount(isolation, create, { isolation, roots })
+    onTestFinished(() => node.unmount(isolation))
     for (const [user, team] of Object.entries({ ada: 'blue', bob: 'red' })) {
       const { call } = await openClient(node.urls.mcp, { user })
       expect(textOf(await call(`${isolation}__roots`))).toBe(`file:///${isolation}/${team}/client`)

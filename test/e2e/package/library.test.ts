@@ -38,19 +38,23 @@ function serverWith(tools) {
   return server
 }
 
-let nodes = []
-let n1, n2, n3
-beforeAll(async () => {
+async function startThree(prefix) {
   const join = (await freePorts(3)).map((port) => `127.0.0.1:${port}`)
-  nodes = await Promise.all(
+  return Promise.all(
     join.map((peer, at) =>
       createNode({
-        config: configOf(`n${at + 1}`, { join, secret, bootstrapExpect: 3 }, peer),
+        config: configOf(`${prefix}${at + 1}`, { join, secret, bootstrapExpect: 3 }, peer),
         authenticate,
         ping: { intervalMs: 100 },
       }),
     ),
   )
+}
+
+let nodes = []
+let n1, n2, n3
+beforeAll(async () => {
+  nodes = await startThree('n')
   ;[n1, n2, n3] = nodes
 })
 afterAll(async () => {
@@ -201,11 +205,11 @@ describe('a tool on another node than its client', () => {
   it('logs to and elicits from a stateless client', async () => {
     server.addTool({
       name: 'confirm',
-      async execute(_, { log, elicit, session }) {
+      async execute(_, { log, elicit, session, sessionId }) {
         log.debug('quiet')
         log.info('asking')
         const { action } = await elicit({ message: 'Sure?', requestedSchema: { type: 'object', properties: {} } })
-        return `${session.id} ${action}`
+        return `${session.id} ${action} ${sessionId}`
       },
     })
     const options = {
@@ -216,7 +220,7 @@ describe('a tool on another node than its client', () => {
     const call = (params) => modernRequest(n1.urls.mcp, 'tools/call', { name: 'far__confirm', ...params }, options)
     const asked = await call({})
     expect(asked.notifications.map(({ params }) => params.data.message)).toEqual(['asking'])
-    expect(textOf((await call(answering(asked.result, { action: 'decline' }))).result)).toBe('ada decline')
+    expect(textOf((await call(answering(asked.result, { action: 'decline' }))).result)).toBe('ada decline undefined')
   })
 
   it('is cancelled by its client, and reports masked errors to its node', async () => {
@@ -386,11 +390,13 @@ describe('lifecycle', () => {
     await expect(createNode({ config, authenticat: authenticate })).rejects.toThrow('unknown option "authenticat"')
   })
 
-  // Stops n1, so it comes last.
   it('balances three replicas, and keeps calls and subscriptions going when a node stops', async () => {
-    await Promise.all(nodes.map((node) => node.mount('where', serverWith({ node: () => node.id }))))
+    const own = await startThree('m')
+    onTestFinished(() => Promise.all(own.map((node) => node.close({ drain: false }))))
+    const [m1, m2] = own
+    await Promise.all(own.map((node) => node.mount('where', serverWith({ node: () => node.id }))))
     const remote = connect(
-      nodes.map(({ urls }) => urls.http),
+      own.map(({ urls }) => urls.http),
       { apiKey: 'root' },
     )
     onTestFinished(() => remote.close())
@@ -401,12 +407,12 @@ describe('lifecycle', () => {
       for (let n = 0; n < 12; n += 1) ids.add(textOf(await remote.callTool('where__node')))
       return ids
     }
-    expect(await servedBy()).toEqual(new Set(['n1', 'n2', 'n3']))
-    await n2.state.set('count', 1)
-    await n1.close({ drain: false })
-    await waitFor('a leader', () => n2.state.set('count', 2, { idempotencyKey: 'two' }).catch(() => false))
+    expect(await servedBy()).toEqual(new Set(['m1', 'm2', 'm3']))
+    await m2.state.set('count', 1)
+    await m1.close({ drain: false })
+    await waitFor('a leader', () => m2.state.set('count', 2, { idempotencyKey: 'two' }).catch(() => false))
     await waitFor('the second value', () => values.length > 1)
     expect(values).toEqual([1, 2])
-    expect(await servedBy()).toEqual(new Set(['n2', 'n3']))
+    expect(await servedBy()).toEqual(new Set(['m2', 'm3']))
   })
 })

@@ -29,12 +29,17 @@ describe.each([
   )
   const call = (name, options = {}) => client.callTool({ name }, options)
   const counts = async () => (await call('counts')).structuredContent
-  beforeAll(() => client.connect(transport()))
+  /** Before a test has added one. */
+  let tools
+  beforeAll(async () => {
+    await client.connect(transport())
+    ;({ tools } = await client.listTools())
+  })
   afterAll(() => client.close())
 
   it('uses tools, resources, prompts and completion', async () => {
     expect(client.getInstructions()).toBe('Ask first.')
-    expect((await client.listTools()).tools.map(({ name }) => name)).toEqual(['counts', 'ask', 'wait', 'log', 'change'])
+    expect(tools.map(({ name }) => name)).toEqual(['counts', 'ask', 'wait', 'log', 'change'])
     expect((await client.readResource({ uri: 'notes://one' })).contents).toMatchObject([{ text: 'first' }])
     await expect(client.readResource({ uri: 'notes://none' })).rejects.toMatchObject({ code: -32_602 })
     await expect(call('absent')).rejects.toThrow('unknown tool')
@@ -54,8 +59,9 @@ describe.each([
       role: 'assistant',
       content: { type: 'text', text: 'sampled' },
     }))
+    const { asked } = await counts()
     expect(textOf(await call('ask'))).toBe('decline sampled')
-    expect((await counts()).asked).toBe(1)
+    expect((await counts()).asked).toBe(asked + 1)
   })
 
   it('receives progress and cancels', async () => {
