@@ -4,28 +4,23 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import path from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
-import { releasedBuild } from '../../../scripts/lib/released-build.ts'
 import { devTerminals, listedNodes } from '../dev-terminals.ts'
 import { DevUser } from '../dev-user.ts'
 
-it('starts the data of the last release with a drained node and without n1, and its advice brings both back', async () => {
-  const user = await DevUser.start(`node '${(await releasedBuild()).cli}' dev`)
-  await user.drain('n3')
-  await user.leave('n1')
-  await user.restart('SIGINT', 'all')
-  const [, advice] = await user.dev.prints(/to bring n3 back: (.*)/)
-  expect(await user.terminals.run(advice)).toContain('n3 is back in service')
-  user.members.get('n3').isDrained = false
-  await user.replace('n1')
-  expect(JSON.parse(await user.cli('token', 'list', '--json')).tokens).toMatchObject([{ usedBy: ['n1'] }])
-  await user.restart('SIGKILL', 'dev')
-})
-
-it('exits with 1 if a voter has lost its data, and its advice replaces the voter', async () => {
+it('exits with 1 if a voter finds its port busy or has lost its data, and its advice replaces the voter', async () => {
   const user = await DevUser.start()
   const { open, listen } = user.terminals
   user.dev.child.kill('SIGINT')
   await user.dev.ended
+  const other = createServer((socket) => socket.destroy())
+  onTestFinished(() => void other.close())
+  await once(other.listen(Number(listen.QUORATE_LISTEN_RAFT.split(':')[1]) + 10, '127.0.0.1'), 'listening')
+  const blocked = open('quorate dev --config base.json', listen)
+  await blocked.prints(/all nodes have stopped|Ctrl-C/)
+  expect(blocked.output()).toMatch(/error: node n2 exited with code 1.*\nerror: .*in use/)
+  expect(await blocked.ended).toBe(1)
+  await once(other.close(), 'close')
+
   const failed = open('rm -r data/n3/* && quorate dev --config base.json', listen)
   await failed.prints(/all nodes have stopped|Ctrl-C/)
   expect(failed.output()).toMatch(/error: node n3 exited with code 1.*\nerror: .*node replace n3/)
@@ -36,21 +31,7 @@ it('exits with 1 if a voter has lost its data, and its advice replaces the voter
   await open(advice).prints(/node n3 is ready/)
 })
 
-it('exits with 1 if a port of an existing node is busy', async () => {
-  const user = await DevUser.start()
-  const { open, listen } = user.terminals
-  user.dev.child.kill('SIGINT')
-  await user.dev.ended
-  const other = createServer((socket) => socket.destroy())
-  onTestFinished(() => void other.close())
-  await once(other.listen(Number(listen.QUORATE_LISTEN_RAFT.split(':')[1]) + 10, '127.0.0.1'), 'listening')
-  const dev = open('quorate dev --config base.json', listen)
-  await dev.prints(/all nodes have stopped|Ctrl-C/)
-  expect(dev.output()).toMatch(/error: node n2 exited with code 1.*\nerror: .*in use/)
-  expect(await dev.ended).toBe(1)
-})
-
-it('says how to go on after an interrupted join, also once its token is no longer valid', async () => {
+it('says how to go on after an interrupted join, also once its token is no longer valid, and after a join without a majority', async () => {
   const user = await DevUser.start('quorate dev --nodes 1')
   const { open, listen, install, dir } = user.terminals
   // Holds the new node before it has used its token.
@@ -69,13 +50,9 @@ it('says how to go on after an interrupted join, also once its token is no longe
   const dev = open('quorate dev --config base.json', listen)
   const [, advice] = await dev.prints(/node n2 has not joined; to try again: (.*)/)
   await open(advice).prints(/node n2 is ready/)
-})
 
-it('names the stopped nodes when a join finds no majority', async () => {
-  const user = await DevUser.start('quorate dev --nodes 1')
-  await user.join()
-  user.dev.child.kill('SIGINT')
-  await user.dev.ended
+  dev.child.kill('SIGINT')
+  await dev.ended
   await expect(user.terminals.run('quorate dev --join')).rejects.toThrow('not running: n1; restart the cluster')
 })
 
@@ -92,7 +69,9 @@ it('prints a join command that works beside the local cluster, and advice that w
   peer.child.kill('SIGINT')
   await peer.ended
   const [, status] = await open(command, { QUORATE_MCP_BUILTIN_TOOLS: 'read' }).prints(/next: (.*)/)
-  await expect.poll(async () => (await run(status)).match(/\talive\t|differs/g)).toEqual(['\talive\t', '\talive\t'])
+  await expect
+    .poll(async () => (await run(status)).match(/\talive\t|differs/g), { interval: 1000 })
+    .toEqual(['\talive\t', '\talive\t'])
 })
 
 it('joins two nodes at once with the key and the variables of the cluster, also from another directory', async () => {

@@ -3,6 +3,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { isAlive } from '../../../scripts/lib/processes.ts'
 import { probeSandbox } from '../../../src/process/sandbox/support.ts'
 import { runAgainst } from '../../cli/fake-node.ts'
 import { waitFor } from '../../wait.ts'
@@ -13,15 +14,19 @@ const main = path.resolve(import.meta.dirname, '../../../dist/cli/main.js')
 
 let folder = ''
 let config = ''
+/** The addresses of `config`, for a test that does not use that file. */
+let listen: Record<string, string> = {}
 let launched: Launched[] = []
 
 beforeEach(async () => {
   folder = mkdtempSync(path.join(tmpdir(), 'quorate-dev-'))
   config = path.join(folder, 'base.yaml')
+  const { http, peer, raft } = await roomyAddresses()
+  listen = { QUORATE_LISTEN_HTTP: http, QUORATE_LISTEN_PEER: peer, QUORATE_LISTEN_RAFT: raft }
   writeFileSync(
     config,
     `cluster: { secret: a-secret-of-thirty-two-bytes-or-more }
-listen: ${JSON.stringify(await roomyAddresses())}
+listen: ${JSON.stringify({ http, peer, raft })}
 `,
   )
 })
@@ -72,66 +77,40 @@ async function ready(it: Launched): Promise<void> {
   )
 }
 
-function isAlive(pid: number): boolean {
-  try {
-    process.kill(pid, 0)
-    return true
-  } catch {
-    return false
-  }
-}
-
-async function cli(args: string[], url: string): Promise<{ code: number | null; stdout: string }> {
-  const child = spawn(process.execPath, [main, ...args, '--url', url], { stdio: ['ignore', 'pipe', 'ignore'] })
-  let stdout = ''
-  child.stdout.on('data', (part: Buffer) => (stdout += part.toString()))
-  const code = await new Promise<number | null>((resolve) => child.once('close', resolve))
-  return { code, stdout }
-}
+const cli = (args: string[], url: string) => runAgainst(url, args)
 
 function urls(it: Launched): string[] {
   return [...it.stdout().matchAll(/ready at (\S+)/g)].map((match) => match[1] ?? '')
 }
 
 describe('quorate dev', () => {
-  it("starts one replica of each stdio server in a client's file, unless the entry has a placement", async () => {
-    const echo = { command: 'node', args: [path.resolve(import.meta.dirname, '../../fixtures/echo.mjs')] }
-    const mcpServers = { plain: echo, everywhere: { ...echo, placement: { replicas: null } } }
-    writeFileSync(path.join(folder, 'mcp.json'), JSON.stringify({ mcpServers }))
-    const { http, peer, raft } = await roomyAddresses()
-    const env = { QUORATE_LISTEN_HTTP: http, QUORATE_LISTEN_PEER: peer, QUORATE_LISTEN_RAFT: raft }
-    const dev = launch(['--config', 'mcp.json'], env)
-    await ready(dev)
-    await waitFor('the summary', () => dev.stderr().includes('2 of 2 servers are ready'), 60_000)
-    expect(dev.stderr()).toContain('one replica (plain)')
-    const { servers } = JSON.parse((await cli(['server', 'list', '--json'], urls(dev)[0])).stdout)
-    expect(servers.map(({ name, replicas }) => [name, replicas.length])).toEqual([
-      ['everywhere', 3],
-      ['plain', 1],
-    ])
-  }, 120_000)
-
-  it("reloads the client's file, and starts again after its own entry was installed there", async () => {
+  it("runs a client's file with one replica of each server without a placement, reloads it, and ignores its own entry", async () => {
     const echo = { command: 'node', args: [path.resolve(import.meta.dirname, '../../fixtures/echo.mjs')] }
     const file = path.join(folder, 'mcp.json')
-    writeFileSync(file, JSON.stringify({ mcpServers: { first: echo } }))
-    const { http, peer, raft } = await roomyAddresses()
-    const env = { QUORATE_LISTEN_HTTP: http, QUORATE_LISTEN_PEER: peer, QUORATE_LISTEN_RAFT: raft }
-    const dev = launch(['--config', 'mcp.json'], env)
-    await waitFor('the server', () => dev.stderr().includes('1 of 1 servers are ready'), 60_000)
-    const run = (...args: string[]) => runAgainst(`http://${http}`, args, { env: { HOME: folder } })
+    const mcpServers = { first: echo, everywhere: { ...echo, placement: { replicas: null } } }
+    writeFileSync(file, JSON.stringify({ mcpServers }))
+    const dev = launch(['--config', 'mcp.json'], listen)
+    await waitFor('the server', () => dev.stderr().includes('2 of 2 servers are ready'), 60_000)
+    const run = (...args: string[]) =>
+      runAgainst(`http://${listen['QUORATE_LISTEN_HTTP']}`, args, { env: { HOME: folder } })
+    expect(dev.stderr()).toContain('one replica (first)')
+    const { servers } = JSON.parse((await run('server', 'list', '--json')).stdout)
+    expect(servers.map(({ name, replicas }) => [name, replicas.length])).toEqual([
+      ['everywhere', 3],
+      ['first', 1],
+    ])
 
-    writeFileSync(file, JSON.stringify({ mcpServers: { first: echo, second: echo } }))
-    expect((await run('client', 'install', 'cursor', '--file', file)).stderr).toContain('both have first,')
+    writeFileSync(file, JSON.stringify({ mcpServers: { ...mcpServers, second: echo } }))
+    expect((await run('client', 'install', 'cursor', '--file', file)).stderr).toContain('both have first, everywhere,')
     const { nodes } = JSON.parse((await run('config', 'reload', '--all', '--json')).stdout)
     expect(nodes).toMatchObject(['n1', 'n2', 'n3'].map((node) => ({ node, file: 'mcp.json', added: ['second'] })))
 
     dev.child.kill('SIGINT')
     await dev.ended
-    const again = launch(['--config', 'mcp.json'], env)
+    const again = launch(['--config', 'mcp.json'], listen)
     await waitFor(
       () => again.stderr(),
-      () => again.stderr().includes('2 of 2 servers are ready'),
+      () => again.stderr().includes('3 of 3 servers are ready'),
       60_000,
     )
     expect(again.stderr()).toContain('ignoring "quorate"')
@@ -139,9 +118,7 @@ describe('quorate dev', () => {
 
   it('runs a copy of the example file in another directory', async () => {
     writeFileSync(config, readFileSync('cluster.example.yaml'))
-    const { http, peer, raft } = await roomyAddresses()
-    const env = { QUORATE_LISTEN_HTTP: http, QUORATE_LISTEN_PEER: peer, QUORATE_LISTEN_RAFT: raft }
-    const dev = launch(['--config', config, '--nodes', '1'], env)
+    const dev = launch(['--config', config, '--nodes', '1'], listen)
     await waitFor(
       () => dev.stderr(),
       () => dev.stderr().includes('servers are ready'),
@@ -168,12 +145,7 @@ describe('quorate dev', () => {
     }
     writeFileSync(path.join(folder, '.env'), 'KEY=value-from-dotenv')
     writeFileSync(path.join(folder, 'mcp.json'), `// Project servers\n${JSON.stringify({ servers })}`)
-    const { http, peer, raft } = await roomyAddresses()
-    const dev = launch(['--config', 'mcp.json', '--nodes', '1'], {
-      QUORATE_LISTEN_HTTP: http,
-      QUORATE_LISTEN_PEER: peer,
-      QUORATE_LISTEN_RAFT: raft,
-    })
+    const dev = launch(['--config', 'mcp.json', '--nodes', '1'], listen)
     await ready(dev)
     await waitFor(
       () => `the summary in ${dev.stderr()}`,
@@ -205,38 +177,33 @@ describe('quorate dev', () => {
 
     const second = launch()
     await ready(second)
-    expect(await cli(['kv', 'get', 'greeting'], urls(second)[2] ?? '')).toEqual({ code: 0, stdout: '"hello"\n' })
+    expect(await cli(['kv', 'get', 'greeting'], urls(second)[2] ?? '')).toMatchObject({ code: 0, stdout: '"hello"\n' })
     second.child.kill('SIGTERM')
     expect(await second.ended).toBe(0)
     expect(readFileSync(path.join(folder, 'data/n1/node.log.1'), 'utf8').match(/has stopped/g)).toHaveLength(1)
   })
 
-  it('ends all nodes when it is killed itself', async () => {
+  it('keeps its address from a second cluster, outlives a killed node, and ends all when it is killed itself', async () => {
     const dev = launch()
     await ready(dev)
     expect(dev.pids()).toHaveLength(3)
-    dev.child.kill('SIGKILL')
-    await waitFor('the end of the nodes', () => !dev.pids().some(isAlive), 30_000)
-  })
+    const again = launch()
+    expect(await again.ended).toBe(1)
+    expect(again.stderr()).toContain('address already in use: http://127.0.0.1:')
 
-  it('keeps running when a node is killed, and says how to restart it', async () => {
-    const dev = launch()
-    await ready(dev)
     process.kill(dev.pids()[1] ?? 0, 'SIGKILL')
     await waitFor('the message', () => dev.stderr().includes('node n2 was killed by SIGKILL; start it again with: '))
     expect(dev.child.exitCode).toBeNull()
     await waitFor('a write through another node', async () => {
       return (await cli(['kv', 'put', 'k', '1'], urls(dev)[0] ?? '')).code === 0
     })
+
+    dev.child.kill('SIGKILL')
+    await waitFor('the end of the nodes', () => !dev.pids().some(isAlive))
   })
 
   it('runs the servers of the example wherever it is called', async () => {
-    const { http, peer, raft } = await roomyAddresses()
-    const dev = launch(['--nodes', '1'], {
-      QUORATE_LISTEN_HTTP: http,
-      QUORATE_LISTEN_PEER: peer,
-      QUORATE_LISTEN_RAFT: raft,
-    })
+    const dev = launch(['--nodes', '1'], listen)
     await ready(dev)
     expect(dev.stdout()).toContain('tool call dice__roll')
 
@@ -251,14 +218,6 @@ describe('quorate dev', () => {
   it('suggests commands under the name by which it was invoked', () => {
     const words = ['quorate', 'kv', 'put', 'greeting', 'hello']
     expect(spawnSync('npx', words, { encoding: 'utf8' }).stderr).toContain(`npx quorate kv put greeting '"hello"'`)
-  })
-
-  it('refuses an address that another cluster uses', async () => {
-    const dev = launch()
-    await ready(dev)
-    const again = launch()
-    expect(await again.ended).toBe(1)
-    expect(again.stderr()).toContain('address already in use: http://127.0.0.1:')
   })
 
   it('shows the last log lines of a node that cannot start, stops the others and exits with 1', async () => {

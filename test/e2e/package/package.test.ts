@@ -61,7 +61,7 @@ describe('the package that is packed from an unbuilt clone', () => {
     writeFileSync(file, 'read through two nodes')
     const server = path.join(repositoryRoot, 'node_modules/@modelcontextprotocol/server-filesystem/dist/index.js')
     const cluster = await startLocalCluster({
-      nodes: 3,
+      nodes: 2,
       cli: path.join(installed, JSON.parse(read('package.json')).bin.quorate),
       servers: { fs: { command: process.execPath, args: [server, dir], placement: { where: { node: 'n2' } } } },
     })

@@ -71,7 +71,7 @@ it('starts, calls, joins, kills and restarts, then adds a server and runs a work
   expect(await run(next('files__list'))).toContain('README.md')
 
   await open(next('dev --join'), npm).prints(/node n4 is ready/)
-  await expect.poll(() => run('quorate server list')).toMatch(/^dice\t.*n4:ready/m)
+  await expect.poll(() => run('quorate server list'), { interval: 1000 }).toMatch(/^dice\t.*n4:ready/m)
   expect(processesIn(await run('for i in 1 2 3 4; do quorate tool call dice__roll; done'))).toBe(4)
 
   const exported = next('export QUORATE_URL')
@@ -88,7 +88,7 @@ it('starts, calls, joins, kills and restarts, then adds a server and runs a work
   dev.child.kill('SIGINT')
   expect(await dev.ended).toBe(0)
   await start()
-  await expect.poll(() => type('quorate node list')).toMatch(new RegExp(`^${host}\t.*alive`, 'm'))
+  await expect.poll(() => type('quorate node list'), { interval: 1000 }).toMatch(new RegExp(`^${host}\t.*alive`, 'm'))
 
   await type(next('server add'))
   expect(await type(next('everything__echo'))).toContain('hello')
