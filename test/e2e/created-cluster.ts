@@ -2,8 +2,10 @@
 import { execFile, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { get } from 'node:https'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
+import { json } from 'node:stream/consumers'
 import { promisify } from 'node:util'
 import { builtCli } from '../../scripts/lib/node-process.ts'
 import { waitFor } from '../wait.ts'
@@ -60,6 +62,26 @@ export class CreatedCluster {
     const { code, stdout, stderr } = await this.run([...args, '--json'])
     if (stdout === '') throw new Error(`${args.join(' ')} has exited with ${String(code)}: ${stderr}`)
     return JSON.parse(stdout)
+  }
+
+  /**
+   * Waits until the answer to a GET below `/v1` meets the condition, and returns it. It asks one node with the login of
+   * the machine `a`, which takes far less CPU than a command does.
+   */
+  async until(route: string, condition: (answer) => unknown, machine = 'a') {
+    const url = `https://127.0.0.1:${await this.portOf(machine)}/v1${route}`
+    let answer
+    const ask = async () => {
+      const [{ token }] = JSON.parse(this.read('a', '../.config/quorate/logins.json')).logins
+      const options = { ca: this.read(machine, 'data/tls/node.pem'), headers: { authorization: `Bearer ${token}` } }
+      const [response] = await once(get(url, { ...options, agent: false }), 'response')
+      answer = await json(response)
+      return response.statusCode === 200
+    }
+    const isMet = async () =>
+      (await ask().catch((error) => void (answer = String(error)))) && Boolean(condition(answer))
+    await waitFor(() => `${route}: ${String(condition)}: ${JSON.stringify(answer)}`, isMet, 90_000, 200)
+    return answer
   }
 
   /** Resolves to what the command has printed when it says that the node runs, or when it exits. */

@@ -6,6 +6,9 @@ import { waitFor } from '../../wait.ts'
 import { CreatedCluster } from '../created-cluster.ts'
 import { hasNamespaces, MachineNetwork } from '../machine-network.ts'
 
+/** Only a command reaches these machines. Each takes CPU from their nodes, so it is repeated once a second. */
+const until = <Value>(what: string | (() => string), probe: () => Value) => waitFor(what, probe, 90_000, 1000)
+
 describe.runIf(hasNamespaces)('a machine', () => {
   let network: MachineNetwork
   let cluster: CreatedCluster
@@ -26,7 +29,7 @@ describe.runIf(hasNamespaces)('a machine', () => {
   const untilVerdict = async (state: string, ...flags: string[]) => {
     let last
     const isReached = async () => (last = await verdict(...flags))?.state === state
-    await waitFor(() => `${state}: ${JSON.stringify(last)}`, isReached, 90_000)
+    await until(() => `${state}: ${JSON.stringify(last)}`, isReached)
     return last
   }
   const replaceInFile = (machine: string, old: string, text: string) =>
@@ -42,7 +45,7 @@ describe.runIf(hasNamespaces)('a machine', () => {
     expect(stderr).toContain('warning: n1 advertises 192.0.2.1, but its machine no longer has that address')
     expect(stderr).toContain('put 192.0.2.9 in advertise.http, advertise.peer, advertise.raft')
     expect((await cluster.run(['status'])).stderr).toContain('login --url')
-    const { problems } = await waitFor('a verdict on loopback', async () => {
+    const { problems } = await until('a verdict on loopback', async () => {
       const { token } = JSON.parse(readFileSync(loginsFile(), 'utf8')).logins[0]
       const env = { QUORATE_API_KEY: token, QUORATE_CA_FILE: cluster.at('a', 'data/tls/node.pem') }
       const { stdout } = await cluster.run(['status', '--json', '--url', 'https://127.0.0.1:6270'], 'a', env)
@@ -54,7 +57,7 @@ describe.runIf(hasNamespaces)('a machine', () => {
     replaceInFile('a', '192.0.2.1:', '192.0.2.9:')
     expect((await cluster.start('a')).stderr).not.toContain('no longer has')
     const login = () => cluster.run(['login', '--url', 'https://192.0.2.9:6270'])
-    await waitFor('the login', async () => (await login()).stderr.includes('signed in as key:admin'), 90_000)
+    await until('the login', async () => (await login()).stderr.includes('signed in as key:admin'))
     expect((await untilVerdict('healthy')).problems).toEqual([])
     expect(JSON.parse(readFileSync(loginsFile(), 'utf8')).logins).toMatchObject([{ urls: ['https://192.0.2.9:6270'] }])
 
@@ -72,18 +75,14 @@ describe.runIf(hasNamespaces)('a machine', () => {
     for (const [at, machine] of ['a', 'b', 'c'].entries()) await network.add(machine, `192.0.2.${at + 1}`)
     const [link] = /quorate:\/\/\S+/.exec((await create()).stdout)
     for (const machine of ['b', 'c']) await cluster.launch(machine, ['join', link, cluster.at(machine)])
-    await waitFor('three voters', async () => (await cluster.json('raft', 'status')).voters.length === 3, 90_000)
+    await until('three voters', async () => (await cluster.json('raft', 'status')).voters.length === 3)
     await cluster.stop('a', 'SIGTERM')
     network.setAddress('a', '192.0.2.9')
     await cluster.start('a')
-    await waitFor(
-      'the verdict of another node',
-      async () => {
-        const { state, problems = [] } = (await verdict('--url', 'https://192.0.2.2:6270')) ?? {}
-        return state === 'degraded' && problems.some(({ message }) => message.startsWith('n1 advertises 192.0.2.1'))
-      },
-      90_000,
-    )
+    await until('the verdict of another node', async () => {
+      const { state, problems = [] } = (await verdict('--url', 'https://192.0.2.2:6270')) ?? {}
+      return state === 'degraded' && problems.some(({ message }) => message.startsWith('n1 advertises 192.0.2.1'))
+    })
 
     await cluster.stop('a', 'SIGTERM')
     replaceInFile('a', '192.0.2.1:', '192.0.2.9:')
@@ -92,7 +91,10 @@ describe.runIf(hasNamespaces)('a machine', () => {
     await untilVerdict('healthy')
     await untilVerdict('healthy', '--url', 'https://192.0.2.9:6270')
     await cluster.stop('b')
-    await waitFor('a write by n1 and n3', async () => (await cluster.run(['kv', 'put', 'a', '1'])).code === 0, 90_000)
+    // n1 and n3 are a majority.
+    await expect
+      .poll(() => cluster.run(['kv', 'put', 'a', '1']), { timeout: 90_000, interval: 1000 })
+      .toMatchObject({ code: 0 })
   })
 
   it('that advertises a private address is told from where it connects, and votes after it follows the advice', async () => {
@@ -104,10 +106,8 @@ describe.runIf(hasNamespaces)('a machine', () => {
     const { stderr } = await cluster.launch('c', ['join', link, cluster.at('c'), '--host', '198.51.100.3'])
     expect(stderr).toContain('"join" needs --host 192.0.2.3')
     expect(stderr).not.toContain('has enough machines')
-    const { advice } = await waitFor(
-      'the warning',
-      async () => (await verdict())?.problems.find((each) => each.subject === 'n3' && each.advice.includes('--host')),
-      90_000,
+    const { advice } = await until('the warning', async () =>
+      (await verdict())?.problems.find((each) => each.subject === 'n3' && each.advice.includes('--host')),
     )
     const steps = /put (\S+) in advertise.http, advertise.peer and advertise.raft/
     expect([stderr, advice].map((text) => steps.exec(text)[1])).toEqual(['192.0.2.3', '192.0.2.3'])
@@ -122,7 +122,7 @@ describe.runIf(hasNamespaces)('a machine', () => {
       await cluster.run(['status'])
       return (await cluster.run(['status', '--tolerates', '1', ...atNewAddress])).code === 0
     }
-    await waitFor('redundancy', isRedundant, 90_000)
+    await until('redundancy', isRedundant)
     expect((await verdict(...atNewAddress)).problems).toEqual([])
   })
 
@@ -133,7 +133,7 @@ describe.runIf(hasNamespaces)('a machine', () => {
     network.setAddress('a', '192.0.2.9')
     expect((await cluster.start('a')).stderr).not.toContain('advertises')
     const url = ['--url', 'https://127.0.0.1:6270']
-    await waitFor('the login', async () => (await cluster.run(['login', ...url])).code === 0, 90_000)
+    await until('the login', async () => (await cluster.run(['login', ...url])).code === 0)
     expect((await untilVerdict('healthy', ...url)).problems).toEqual([])
   })
 

@@ -3,13 +3,14 @@ import { execFileSync, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, readFileSync } from 'node:fs'
 import path from 'node:path'
-import { expect, it, onTestFinished, vi } from 'vitest'
+import { expect, it, onTestFinished } from 'vitest'
 import { LocalRegistry } from '../../../scripts/lib/local-registry.ts'
 import { waitFor } from '../../wait.ts'
 import { CreatedCluster } from '../created-cluster.ts'
 import { hasNamespaces, MachineNetwork } from '../machine-network.ts'
 
-vi.setConfig({ testTimeout: 240_000 })
+/** Each command takes CPU from the nodes, so it is repeated once a second. */
+const until = <Value>(what: string, probe: () => Value) => waitFor(what, probe, 90_000, 1000)
 
 const hasSandbox = spawnSync('bwrap', ['--unshare-all', '--ro-bind', '/', '/', 'true']).status === 0
 
@@ -36,18 +37,18 @@ it('replaces a CA that was made while the clock was ahead, and keeps the data', 
   setup.env = {}
   void cluster.start('a').catch(() => undefined)
 
-  const refusal = await waitFor('the refusal', async () => {
+  const refusal = await until('the refusal', async () => {
     const { stderr } = await cluster.run(['status'])
     return stderr.includes('is not valid until') && stderr
   })
   expect(Date.parse(/is not valid until (\S+),/.exec(refusal)[1])).toBeGreaterThan(Date.now() + aheadMs * 0.9)
   const [, advised] = /run "quorate (secret [^"]+)"/.exec(refusal)
-  await waitFor('a new CA', async () => (await cluster.run(advised.split(' '))).code === 0, 60_000)
+  await until('a new CA', async () => (await cluster.run(advised.split(' '))).code === 0)
 
   expect((await cluster.json('kv', 'get', 'kept')).value).toBe(1)
   const [link] = /quorate:\/\/[^\s"]+/.exec(JSON.stringify(await cluster.json('token', 'create')))
   expect((await cluster.join('b', link)).stderr).toContain('node n2 is ready')
-  await waitFor('health', async () => (await cluster.run(['status', '--healthy'])).code === 0, 60_000)
+  await until('health', async () => (await cluster.run(['status', '--healthy'])).code === 0)
 })
 
 it.runIf(hasNamespaces)("replaces such a CA behind NAT, and only from the node's machine", async () => {
@@ -79,7 +80,7 @@ it.runIf(hasNamespaces)("replaces such a CA behind NAT, and only from the node's
     code: 4,
     stderr: expect.stringContaining('on a node\'s machine, run "quorate secret rotate'),
   })
-  await waitFor('a new CA', async () => (await cluster.run(rotate)).code === 0, 60_000)
+  await until('a new CA', async () => (await cluster.run(rotate)).code === 0)
   expect((await cluster.run(['kv', 'put', 'a', '1'], 'laptop', withAdminLogin)).code).toBe(0)
 })
 
@@ -117,7 +118,7 @@ it.runIf(hasNamespaces && hasSandbox)(
     await cluster.start('a')
     for (const name of Object.keys(servers)) {
       const call = () => cluster.run(['tool', 'call', `${name}__read`, '--args', '{"code":"return 1"}'])
-      await waitFor(`an answer of ${name}`, async () => (await call()).code === 0, 90_000)
+      await until(`an answer of ${name}`, async () => (await call()).code === 0)
     }
   },
 )

@@ -2,9 +2,8 @@
  * Follows the guides for the most common operating tasks on one cluster, and checks the output that they show. The
  * nodes run in the foreground, so this file does what systemd would. test/hosts has real services.
  */
-import { afterAll, beforeAll, expect, it, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
 import { expectShown, guideSteps, type GuideStep } from '../../guide-output.ts'
-import { waitFor } from '../../wait.ts'
 import { CreatedCluster } from '../created-cluster.ts'
 
 const membership = 'docs/operate/membership.md'
@@ -39,60 +38,62 @@ async function follow({ commands, shown = '' }: GuideStep, machine = 'a'): Promi
     expectShown(output.replaceAll(cluster.at(machine, 'data'), '/var/lib/quorate'), shown, [/\d+ seconds?/])
   }
   // A reader repeats only this command, while the cluster notices a change.
-  await (commands === 'quorate status\n' ? vi.waitFor(attempt, { timeout: 60_000, interval: 500 }) : attempt())
+  await (commands === 'quorate status\n' ? vi.waitFor(attempt, { timeout: 60_000, interval: 2000 }) : attempt())
 }
 
 beforeAll(async () => {
   const created = await cluster.create('a')
   for (const machine of ['b', 'c']) await cluster.join(machine, created.link)
-  await waitFor('three voters', async () => (await cluster.json('status')).verdict.failureTolerance === 1, 60_000)
-}, 180_000)
+  await cluster.until('/status', ({ verdict }) => verdict.failureTolerance === 1)
+})
 afterAll(() => cluster.close())
 
-it('reboots a machine', async () => {
-  const [, reboot, meanwhile, ...rest] = guideSteps(membership, 'Reboot a machine')
-  expect(rest).toEqual([])
-  await follow(healthy)
-  await follow(reboot, 'c')
-  await follow(meanwhile)
-  await cluster.start('c')
-  await follow(healthy)
-}, 180_000)
+describe('an operator who follows the guides', { shuffle: false }, () => {
+  it('reboots a machine', async () => {
+    const [, reboot, meanwhile, ...rest] = guideSteps(membership, 'Reboot a machine')
+    expect(rest).toEqual([])
+    await follow(healthy)
+    await follow(reboot, 'c')
+    await follow(meanwhile)
+    await cluster.start('c')
+    await follow(healthy)
+  })
 
-it('replaces a dead machine', async () => {
-  const [before, token, join, ...rest] = guideSteps(membership, 'Replace a dead machine')
-  expect(rest).toEqual([])
-  await cluster.stop('c')
-  await follow(before)
-  await follow(token)
-  await follow(join, 'd')
-  await follow(healthy)
-}, 180_000)
+  it('replaces a dead machine', async () => {
+    const [before, token, join, ...rest] = guideSteps(membership, 'Replace a dead machine')
+    expect(rest).toEqual([])
+    await cluster.stop('c')
+    await follow(before)
+    await follow(token)
+    await follow(join, 'd')
+    await follow(healthy)
+  })
 
-it('restores a backup', async () => {
-  await cluster.json('kv', 'put', 'price', '1')
-  await follow(guideSteps(backup, 'Save a snapshot')[0])
-  await cluster.json('kv', 'put', 'price', '2')
+  it('restores a backup', async () => {
+    await cluster.json('kv', 'put', 'price', '1')
+    await follow(guideSteps(backup, 'Save a snapshot')[0])
+    await cluster.json('kv', 'put', 'price', '2')
 
-  const [stop, restore, start, join] = guideSteps(backup, 'Restore')
-  await Promise.all(['a', 'b', 'd'].map((machine) => follow(stop, machine)))
-  await follow(restore)
-  await follow(start)
-  await follow(join, 'b')
-  await follow({ ...join, shown: join.shown.replaceAll('n2', 'n3') }, 'd')
-  await follow(healthy)
-  expect((await cluster.inTerminal(['kv', 'get', 'price'])).trim()).toBe('1')
-}, 240_000)
+    const [stop, restore, start, join] = guideSteps(backup, 'Restore')
+    await Promise.all(['a', 'b', 'd'].map((machine) => follow(stop, machine)))
+    await follow(restore)
+    await follow(start)
+    await follow(join, 'b')
+    await follow({ ...join, shown: join.shown.replaceAll('n2', 'n3') }, 'd')
+    await follow(healthy)
+    expect((await cluster.inTerminal(['kv', 'get', 'price'])).trim()).toBe('1')
+  })
 
-it('rebuilds the cluster from one survivor', async () => {
-  const [recover] = guideSteps(backup, 'Lost quorum')
-  const [stop, , start, join] = guideSteps(backup, 'Restore')
-  await Promise.all(['a', 'b', 'd'].map((machine) => follow(stop, machine)))
-  const commands = `${recover.commands.trim().replace('cluster.yaml', '/etc/quorate/cluster.yaml')} --yes`
-  await follow({ ...recover, commands })
-  await follow(start)
-  await follow(join, 'b')
-  await follow({ ...join, shown: join.shown.replaceAll('n2', 'n3') }, 'd')
-  await follow(healthy)
-  expect((await cluster.inTerminal(['kv', 'get', 'price'])).trim()).toBe('1')
-}, 240_000)
+  it('rebuilds the cluster from one survivor', async () => {
+    const [recover] = guideSteps(backup, 'Lost quorum')
+    const [stop, , start, join] = guideSteps(backup, 'Restore')
+    await Promise.all(['a', 'b', 'd'].map((machine) => follow(stop, machine)))
+    const commands = `${recover.commands.trim().replace('cluster.yaml', '/etc/quorate/cluster.yaml')} --yes`
+    await follow({ ...recover, commands })
+    await follow(start)
+    await follow(join, 'b')
+    await follow({ ...join, shown: join.shown.replaceAll('n2', 'n3') }, 'd')
+    await follow(healthy)
+    expect((await cluster.inTerminal(['kv', 'get', 'price'])).trim()).toBe('1')
+  })
+})
