@@ -1,12 +1,10 @@
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
-import { afterAll, beforeAll, expect, it, vi } from 'vitest'
+import { afterAll, beforeAll, expect, it } from 'vitest'
 import { startLocalCluster, type LocalCluster, type LocalNode } from '../../../scripts/lib/local-cluster.ts'
 import { waitFor } from '../../wait.ts'
 import { api, call, fixture, hostsOf, serverWhen } from '../server-api.ts'
 import { tryCli } from '../built-cli.ts'
-
-vi.setConfig({ testTimeout: 180_000, hookTimeout: 120_000 })
 
 /** One replacement takes half as long to fail as two. */
 const pool = { pool: 'a' }
@@ -54,7 +52,7 @@ async function whileCalling<Result>(node: LocalNode, tool: string, work: Promise
   void work.finally(() => (state.isDone = true))
   while (!state.isDone) {
     expect((await call(node, tool)).body.error).toBeUndefined()
-    await new Promise((resolve) => setTimeout(resolve, 50))
+    await new Promise((resolve) => setTimeout(resolve, 100))
   }
   return work
 }
@@ -125,4 +123,5 @@ it('lists a server that can run nowhere else as unavailable, and alerts once it 
   expect((await call(other, 'pinned__pid')).body.error.code).toBe('draining')
   const alerts = async () => (await api(other, 'GET /alerts')).body.alerts
   await waitFor('the alert', async () => (await alerts()).some(({ subject }) => subject === 'pinned'), 90_000)
+  await restore('pinned', host, other)
 })

@@ -2,26 +2,28 @@ import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import type { Client } from '@modelcontextprotocol/sdk/client/index.js'
-import { afterAll, beforeAll, expect, it } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import type { LocalCluster, LocalNode } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { waitFor } from '../../wait.ts'
 import { getJson, request } from '../http-json.ts'
 import { connectClient, fixture, textOf } from '../mcp-client.ts'
+import { startProcess } from '../one-process.ts'
 import { buildPatched } from '../other-build.ts'
 import type { SourcePatch } from '../other-build.ts'
 
 // Builds of different wire versions in one cluster of real processes, under writes and calls. Version 3 is made here:
 // its Raft messages have one more field, and it greets peers by a frame of a new type, which version 2 would count as
 // rejected.
-const speaks = (range: string): SourcePatch => ({
-  file: 'net/wire/handshake-codec.ts',
-  search: 'export const wireVersions: WireVersions = { min: 2, max: 2 }',
-  replace: `export const wireVersions: WireVersions = ${range}`,
-})
 const greeting = 250
 const version3: readonly SourcePatch[] = [
+  {
+    // With the variable `WIRE`, the build speaks only that version.
+    file: 'net/wire/handshake-codec.ts',
+    search: '{ min: 2, max: 2 }',
+    replace: "{ min: Number(process.env['WIRE'] ?? 2), max: Number(process.env['WIRE'] ?? 3) }",
+  },
   {
     file: 'cluster/consensus/raft-codec.ts',
     search: 'pack([message.term, ...fieldsOf(message)])',
@@ -47,14 +49,11 @@ const config = { node: { drainTimeoutMs: 3000 } }
 let dir: string
 let cluster: LocalCluster
 let newCli: string
-let farCli: string
 let load: Load
 
 beforeAll(async () => {
   dir = await mkdtemp(path.join(tmpdir(), 'quorate-upgrade-'))
-  newCli = await buildPatched(path.join(dir, 'new'), [speaks('{ min: 2, max: 3 }'), ...version3])
-  // Both are built before the load begins, which would slow each of the thousands of file copies.
-  farCli = await buildPatched(path.join(dir, 'far'), [speaks('{ min: 4, max: 4 }')])
+  newCli = await buildPatched(path.join(dir, 'new'), version3)
   const echo = { command: process.execPath, args: [fixture('echo')] }
   cluster = await startLocalCluster({ nodes: 3, dir: path.join(dir, 'cluster'), servers: { echo }, config })
   load = new Load(cluster.nodes)
@@ -67,35 +66,40 @@ afterAll(async () => {
   await rm(dir, { recursive: true, force: true })
 })
 
-it('three nodes are upgraded one by one to another wire version, and one is rolled back, without interruption', async () => {
-  for (const node of cluster.nodes) await load.without(node, () => node.restart(newCli))
-  for (const node of cluster.nodes) expect(await said(node, 'greeted', 'wire'), node.id).toContain(3)
-  const [first] = cluster.nodes
-  if (first !== undefined) await load.without(first, () => first.restart(builtCli))
-  expect(await said(first, 'peer-connected', 'wire')).toEqual(expect.arrayContaining([2]))
-  // No node was sent a frame that it cannot read, and messages with extra fields were accepted.
-  for (const node of cluster.nodes) {
-    expect(await said(node, 'frame-rejected', 'why'), node.id).toEqual([])
-    expect(await said(node, 'call-frame-malformed', 'why'), node.id).toEqual([])
-  }
-  expect(await load.flaws()).toEqual([])
-})
-
-it('a build with no common wire version exits with advice, which the others log too as they keep running', async () => {
-  const last = cluster.node('n3')
-  await load.without(last, async () => {
-    await expect(last.restart(farCli)).rejects.toThrowError('n3 ended (1) before it was ready')
-    const wayOut = 'upgrade the older node through a release that speaks both'
-    expect(await readFile(last.logFile, 'utf8')).toContain(`this node speaks wire version 4 and the other wire version`)
+describe('a cluster under load', { shuffle: false }, () => {
+  it('three nodes are upgraded one by one to another wire version, and one is rolled back, without interruption', async () => {
+    for (const node of cluster.nodes) await load.without(node, () => node.restart(newCli))
+    for (const node of cluster.nodes) expect(await said(node, 'greeted', 'wire'), node.id).toContain(3)
+    const [first] = cluster.nodes
+    if (first !== undefined) await load.without(first, () => first.restart(builtCli))
+    expect(await said(first, 'peer-connected', 'wire')).toEqual(expect.arrayContaining([2]))
+    // No node was sent a frame that it cannot read, and messages with extra fields were accepted.
     for (const node of cluster.nodes) {
-      const lines = await said(node, 'peer-refused', 'code')
-      expect(lines, node.id).toContain('incompatible-version')
-      expect(await readFile(node.logFile, 'utf8'), node.id).toContain(wayOut)
+      expect(await said(node, 'frame-rejected', 'why'), node.id).toEqual([])
+      expect(await said(node, 'call-frame-malformed', 'why'), node.id).toEqual([])
     }
-    for (const node of cluster.nodes.slice(0, 2)) expect((await request(`${node.url}/readyz`)).status).toBe(200)
-    await last.restart(newCli)
+    expect(await load.flaws()).toEqual([])
   })
-  expect(await load.flaws()).toEqual([])
+
+  it('a build with no common wire version exits with advice, which the others log too as they keep running', async () => {
+    const last = cluster.node('n3')
+    await load.without(last, async () => {
+      await last.kill('SIGTERM')
+      const file = JSON.parse(await readFile(path.join(cluster.dir, 'n3/cluster.yaml'), 'utf8'))
+      const far = await startProcess(dir, file, 'export WIRE=4;', newCli)
+      onTestFinished(() => far.end('SIGKILL'))
+      expect(await far.waitExit()).toBe(1)
+      expect(far.said()).toContain('this node speaks wire version 4 and the other wire version')
+      const logs = await Promise.all(cluster.nodes.slice(0, 2).map(({ logFile }) => readFile(logFile, 'utf8')))
+      for (const log of [far.said(), ...logs]) {
+        expect(log).toMatch(/peer-refused.*incompatible-version/)
+        expect(log).toContain('upgrade the older node through a release that speaks both')
+      }
+      for (const node of cluster.nodes.slice(0, 2)) expect((await request(`${node.url}/readyz`)).status).toBe(200)
+      await last.restart(newCli)
+    })
+    expect(await load.flaws()).toEqual([])
+  })
 })
 
 /** One field of each log line of that event, across the node's restarts. */
@@ -229,5 +233,5 @@ async function openCaller(node: LocalNode): Promise<Client> {
 
 /** Yields the CPU, because three nodes and their load may share two cores. */
 function pause(): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, 5))
+  return new Promise((resolve) => setTimeout(resolve, 25))
 }

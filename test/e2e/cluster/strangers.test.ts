@@ -165,19 +165,19 @@ async function offend(kind: 'raft' | 'peer', offenses: readonly Uint8Array[], at
 
 /** The node closes the connection at once or at the handshake timeout. With `half`, we close our side first. */
 async function offense(kind: 'raft' | 'peer', sent: Uint8Array, half = false): Promise<void> {
-  let isClosed = false
   const socket: Socket = connect({ host: '127.0.0.1', port: ports[kind], allowHalfOpen: true })
   socket.on('data', () => undefined)
   socket.on('error', () => undefined)
   socket.on('end', () => socket.destroy())
-  socket.on('close', () => (isClosed = true))
   socket.write(sent)
   if (half) socket.end()
-  await waitFor(
-    () => `the ${kind} listener to end who sent ${Buffer.from(sent.subarray(0, 300)).toString('hex')}`,
-    () => isClosed,
-    20_000,
-  )
+  // Hundreds of these wait at once, so they must not poll.
+  await new Promise((resolve, reject) => {
+    const fail = () =>
+      reject(new Error(`the ${kind} listener has kept ${Buffer.from(sent.subarray(0, 300)).toString('hex')}`))
+    const timer = setTimeout(fail, 20_000)
+    socket.on('close', () => resolve(clearTimeout(timer)))
+  })
 }
 
 /** The node still answers clients and a peer's hello, and has retained nothing. */
