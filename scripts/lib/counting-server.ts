@@ -2,7 +2,7 @@
  * A stdio MCP server whose only tool, `count`, has a countable side effect. Each execution durably appends a line
  * `{"id", "attempt", "pid"}` to a file before it responds. Several processes share the file. Run it as
  * `counting-server.ts FILE`. To test the checks, `twice` executes every call twice, and `skip` answers every tenth call
- * without executing it.
+ * without executing it. With `stubborn`, the process outlives its node, until the node's next start ends it.
  */
 import { fsyncSync, openSync, writeSync } from 'node:fs'
 import { onLines } from './lines.ts'
@@ -57,6 +57,7 @@ function answer({ id, method = '', params }: Message): object | null {
   }
 }
 
+if (mode === 'stubborn') process.stdin.on('end', () => setTimeout(() => undefined, 600_000))
 onLines(process.stdin, (line) => {
   const message = JSON.parse(line) as Message
   const part = answer(message)

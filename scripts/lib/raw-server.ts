@@ -1,8 +1,8 @@
 /**
  * A minimal MCP server without the SDK, with one tool, `echo`, as a benchmark baseline. `raw-server.ts http PORT`
- * serves Streamable HTTP with plain JSON responses, and `raw-server.ts stdio` serves stdin and stdout. `raw-server.ts
- * stdio stubborn` outlives its stdin, so that its node must end it. With the arguments `shape` and `bytes`, `echo`
- * returns a large result instead. A URL that ends in `?tools=N` lists that many tools.
+ * serves Streamable HTTP with plain JSON responses, and `raw-server.ts stdio` serves stdin and stdout. With the
+ * arguments `shape` and `bytes`, `echo` returns a large result instead. A URL that ends in `?tools=N` lists that many
+ * tools.
  */
 import { randomBytes } from 'node:crypto'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
@@ -11,8 +11,6 @@ import { onLines } from './lines.ts'
 type Message = { id?: string | number; method?: string; params?: { arguments?: Arguments } }
 type Arguments = { text?: string; shape?: string; bytes?: number }
 
-/** Even a stubborn server exits eventually, in case nothing ends it. */
-const stubbornMs = 10 * 60_000
 const bodyBytesMax = 4 * 1024 * 1024
 const initialized = {
   protocolVersion: '2025-11-25',
@@ -107,14 +105,13 @@ async function bodyOf(request: IncomingMessage): Promise<string> {
   return Buffer.concat(parts).toString()
 }
 
-function serveStdio(stubborn: boolean): void {
+function serveStdio(): void {
   onLines(process.stdin, (line) => {
     const text = answer(line)
     if (text !== null) process.stdout.write(`${text}\n`)
   })
-  if (stubborn) setTimeout(() => process.exit(0), stubbornMs)
 }
 
-if (process.argv[2] === 'stdio') serveStdio(process.argv[3] === 'stubborn')
+if (process.argv[2] === 'stdio') serveStdio()
 else serveHttp(Number(process.argv[3]))
 process.on('disconnect', () => process.exit(0))

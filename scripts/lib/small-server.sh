@@ -1,8 +1,7 @@
 #!/bin/sh
 # A stdio MCP server of about 1 MiB, so that one machine holds thousands. Its tool `count` answers with the first user that has
 # called this process, and the number of calls. It needs $START_SECONDS to start, and exits at once if $BROKEN is set.
-# It appends each call's argument `key` to the file $EFFECTS, if that is set. With a volume, it keeps its count there,
-# unless $WRITES_NOTHING is set.
+# With a volume, it keeps its count there, unless $WRITES_NOTHING is set.
 [ -z "$BROKEN" ] || exit 1
 [ -z "$START_SECONDS" ] || sleep "$START_SECONDS"
 calls=0
@@ -21,10 +20,6 @@ while IFS= read -r line; do
       owner=${owner:-${user%%\"*}}
       calls=$((calls + 1))
       [ -z "$QUORATE_VOLUME" ] || [ -n "$WRITES_NOTHING" ] || echo "$calls" >"$QUORATE_VOLUME/calls"
-      if [ -n "$EFFECTS" ]; then
-        key=${line#*\"key\":\"}
-        printf '{"event":"start","key":"%s"}\n' "${key%%\"*}" >>"$EFFECTS"
-      fi
       answer="\"result\":{\"content\":[{\"type\":\"text\",\"text\":\"$owner $calls\"}]}" ;;
     *) answer='"error":{"code":-32601,"message":"Method not found"}' ;;
   esac

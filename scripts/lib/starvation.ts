@@ -83,11 +83,3 @@ export function starvationLines({ cores, loadAverage, stallMs, cpuWait }: Machin
     '  That can cause timeouts and elections, but excuses no lost write or repeated call. Try an idle or larger machine.',
   ]
 }
-
-/** Watches from now on, and reports starvation on stderr if the script exits with a failure. */
-export function reportStarvationOnFailure(nodes: readonly Watched[]): void {
-  const watch = new StarvationWatch(nodes)
-  process.once('exit', (code) => {
-    if (code === 1) for (const line of starvationLines(watch.stop())) console.error(line)
-  })
-}

@@ -6,7 +6,6 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Random } from '../../src/std/random.ts'
 import type { RawSession } from '../lib/raw-mcp.ts'
 import { isMismatch } from './deeds.ts'
-import { countingTool } from './executions.ts'
 import type { Answer, Requests } from './requests.ts'
 import { keyPrefix, type NodeTarget, type Operation, type Weakening } from './types.ts'
 
@@ -178,15 +177,21 @@ export class StaleReader extends Client {
   }
 }
 
-/** Calls the counting tool, with one session on each node that it has used. */
+/** Calls a counting tool, with one session on each node that it has used. */
 export class Caller extends Client {
   readonly #sessions = new Map<string, RawSession>()
+  readonly #tool: string
+
+  constructor(parts: ClientParts, tool: string) {
+    super(parts)
+    this.#tool = tool
+  }
 
   protected async perform(id: string): Promise<void> {
     let target = this.home()
     for (let attempt = 1; target !== undefined; attempt += 1) {
       const at = target
-      const asked = { kind: 'call', key: id, expects: null, attempt } as const
+      const asked = { kind: 'call', tool: this.#tool, key: id, expects: null, attempt } as const
       const { outcome } = await this.ask(asked, at, () => this.#call(at, id, attempt))
       if (outcome === 'ok') return
       await this.pause(failurePauseMs)
@@ -208,7 +213,7 @@ export class Caller extends Client {
       }
       this.#sessions.set(key, session)
     }
-    const { isGone, ...answer } = await requests.call(session, { name: countingTool, arguments: { id, attempt } })
+    const { isGone, ...answer } = await requests.call(session, { name: this.#tool, arguments: { id, attempt } })
     if (isGone) this.#sessions.delete(key)
     if (answer.outcome === 'ok' && answer.value !== id)
       return { ...answer, outcome: 'unknown', why: `answered as ${answer.value}` }

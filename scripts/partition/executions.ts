@@ -6,7 +6,8 @@ import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import path from 'node:path'
 import { scriptCommand } from '../lib/child-script.ts'
-import type { Execution, ReadExecutions, ServersFor, Weakening } from './types.ts'
+import type { ServerPlan } from '../lib/cluster-plan.ts'
+import type { Execution, ReadExecutions, Weakening } from './types.ts'
 
 /** The tool under its public name. */
 export const countingTool = 'counting__count'
@@ -14,10 +15,17 @@ export const countingTool = 'counting__count'
 const modes: Readonly<Partial<Record<Weakening, string>>> = { 'execute-twice': 'twice', 'skip-calls': 'skip' }
 
 /** Without `replicas` every node runs the server, so a node that is cut off serves itself. */
-export const serversFor: ServersFor = ({ dir, replicas, weaken }) => {
+export function serversFor(
+  dir: string,
+  replicas: number | undefined,
+  weaken: Weakening | null,
+): Record<string, ServerPlan> {
   const mode = weaken === null ? undefined : modes[weaken]
-  const command = scriptCommand('counting-server', fileIn(dir), ...(mode === undefined ? [] : [mode]))
-  return { counting: { ...command, ...(replicas !== undefined && { placement: { replicas } }) } }
+  return { counting: { ...countingServer(dir, mode), ...(replicas !== undefined && { placement: { replicas } }) } }
+}
+
+export function countingServer(dir: string, mode?: string): ServerPlan {
+  return scriptCommand('counting-server', fileIn(dir), ...(mode === undefined ? [] : [mode]))
 }
 
 export const readExecutions: ReadExecutions = async (dir) => {

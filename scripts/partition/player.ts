@@ -28,6 +28,7 @@ type Life = 'planned' | 'up' | 'paused' | 'down' | 'leaving' | 'left'
 const livesFor: Partial<Record<Action['verb'], readonly Life[]>> = {
   pause: ['up'],
   kill: ['up', 'paused'],
+  stop: ['up'],
   join: ['planned'],
   replace: ['down'],
   copy: ['down'],
@@ -99,7 +100,7 @@ export class Player {
     this.#agenda = scenario.steps.map((step) => ({
       ...step,
       run: () => this.#step(step),
-      isWait: step.action.verb === 'wait',
+      isWait: step.action.verb === 'wait' || step.action.verb === 'stop',
     }))
     for (;;) {
       this.#agenda.sort((a, b) => a.atMs - b.atMs)
@@ -185,11 +186,12 @@ export class Player {
     for (const { id } of this.#in('down')) this.#restart(id)
     for (const id of this.#draining) this.#undrain(id)
     this.#check()
-    await this.#underDone()
+    await this.stepsDone()
     this.#check()
   }
 
-  async #underDone(): Promise<void> {
+  /** Waits for the steps in progress. */
+  async stepsDone(): Promise<void> {
     while (this.#under.size > 0) await Promise.all(this.#under)
   }
 
@@ -230,6 +232,8 @@ export class Player {
         return this.#signal(action.node, { to: 'paused', signal: 'SIGSTOP' })
       case 'kill':
         return this.#signal(action.node, { to: 'down', signal: 'SIGKILL' })
+      case 'stop':
+        return this.#signal(action.node, { to: 'down', signal: 'SIGTERM' })
       case 'resume':
         for (const { id } of this.#in('paused')) if (action.node === null || action.node === id) await this.#resume(id)
         return
@@ -257,7 +261,7 @@ export class Player {
       case 'storm':
         return this.#storm(action, at)
       case 'wait':
-        return this.#underDone()
+        return this.stepsDone()
       case 'isolate':
       case 'split':
       case 'cut':

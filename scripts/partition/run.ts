@@ -9,7 +9,8 @@ import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describeError } from '../../src/model/operating-error.ts'
 import { Random } from '../../src/std/random.ts'
-import { startLocalCluster, type LocalCluster } from '../lib/local-cluster.ts'
+import type { ServerPlan } from '../lib/cluster-plan.ts'
+import { startLocalCluster, type LocalCluster, type LocalClusterOptions } from '../lib/local-cluster.ts'
 import { StarvationWatch, starvationLines } from '../lib/starvation.ts'
 import { untilHealthy } from '../lib/unreliable-servers.ts'
 import { amissInMembership, amissInState, waitForAgreement } from './agreement.ts'
@@ -24,8 +25,8 @@ import { hasFaults } from './node-results.ts'
 import { Player } from './player.ts'
 import type { Scenario } from './scenario.ts'
 import { Recorder } from './timeline.ts'
-import type { Convergence, FinalNode, History, Run, Weakening, Workload } from './types.ts'
-import { createWorkload } from './workload.ts'
+import type { Convergence, FinalNode, History, Run, Weakening, Workload, WorkloadOptions } from './types.ts'
+import { createWorkload, usualPaceMs } from './workload.ts'
 
 const serversMs = 120_000
 const agreeMs = 45_000
@@ -47,49 +48,67 @@ export type RunOptions = {
   readonly began: (dir: string) => void
   /** Supplies the steps in place of the scenario, under a lighter workload. */
   readonly live?: (running: Running) => Promise<void>
+  /** Runs the nodes as users do, with default timeouts and without fault proxies. Steps then cannot change links. */
+  readonly measured?: Measured
 }
 
-export type Running = { readonly player: Player; readonly recorder: Recorder; readonly workload: Workload }
+export type Measured = Pick<LocalClusterOptions, 'config' | 'env'> & {
+  /** Replaces the counting server. `dir` is the run's folder. */
+  readonly servers?: (dir: string) => Record<string, ServerPlan>
+  readonly load: Pick<WorkloadOptions, 'paceMs' | 'tools'>
+}
+
+export type Running = {
+  readonly cluster: LocalCluster
+  readonly player: Player
+  readonly recorder: Recorder
+  readonly workload: Workload
+}
 
 export async function runScenario(options: RunOptions): Promise<Run> {
-  const { name, scenario, seed, weaken, isKept } = options
+  const { name, scenario, seed, weaken, isKept, measured } = options
   const dir = await mkdtemp(path.join(tmpdir(), 'quorate-partition-'))
   options.began(dir)
   const random = new Random(seed)
   const links = new Links(random.uint32())
   const recorder = new Recorder()
-  const ids = Array.from({ length: scenario.nodes }, (_, index) => `n${index + 1}`)
+  const servers = measured?.servers?.(dir) ?? serversFor(dir, scenario.replicas, weaken)
+  const behindProxies: Partial<LocalClusterOptions> = {
+    env: { QUORATE_CLUSTER_RELAY: String(scenario.hasRelays === true) },
+    config: scenario.approvals === undefined ? config : { ...config, policies: [heldCallPolicy] },
+    async fronted(plans) {
+      await Promise.all(plans.map(({ id, fronts }) => links.add(id, fronts)))
+      await Promise.all(scenario.joining.map((id) => links.setRunning(id, false)))
+    },
+  }
   const startup = new StarvationWatch([])
   const cluster = await startLocalCluster({
     dir,
     nodes: scenario.nodes,
     joiners: scenario.joining.length,
-    servers: serversFor({ dir, nodes: [...ids, ...scenario.joining], replicas: scenario.replicas, weaken }),
-    env: { QUORATE_CLUSTER_RELAY: String(scenario.hasRelays === true) },
-    config: scenario.approvals === undefined ? config : { ...config, policies: [heldCallPolicy] },
+    servers,
     ...(options.cli === undefined ? {} : { cli: options.cli }),
-    async fronted(plans) {
-      await Promise.all(plans.map(({ id, fronts }) => links.add(id, fronts)))
-      await Promise.all(scenario.joining.map((id) => links.setRunning(id, false)))
-    },
+    ...(measured === undefined ? behindProxies : { config: measured.config ?? {}, env: measured.env ?? {} }),
   }).catch(async (error: unknown) => {
     await links.close()
     throw withStarvation(error, startup)
   })
   startup.stop()
+  if (measured !== undefined) for (const { id } of cluster.nodes) await links.add(id, [])
   const starvation = new StarvationWatch([...cluster.nodes, ...cluster.joiners])
   let played: Played
+  let leaked: Run['leftovers']
   try {
-    played = await play({ ...options, cluster, links, recorder, random, starvation })
+    played = await play({ ...options, servers, cluster, links, recorder, random, starvation })
   } catch (error) {
     throw withStarvation(error, starvation)
   } finally {
-    await cluster.stop()
+    leaked = (await cluster.stop()).map(({ pid }) => ({ pid, of: 'a node' }))
     await links.close()
   }
   recorder.phase('stopped')
   if (weaken === 'leave-process') leaveProcess(dir)
-  const leftovers = endLeftovers(dir)
+  const leftovers = [...leaked, ...endLeftovers(dir)]
   const executions = await readExecutions(dir)
   if (!isKept) await rm(dir, { recursive: true, force: true })
   const { about, expectations } = scenario
@@ -110,6 +129,7 @@ type Played = {
 }
 
 type PlayOptions = RunOptions & {
+  readonly servers: Record<string, ServerPlan>
   readonly cluster: LocalCluster
   readonly links: Links
   readonly recorder: Recorder
@@ -118,7 +138,7 @@ type PlayOptions = RunOptions & {
 }
 
 async function play(options: PlayOptions): Promise<Played> {
-  const { scenario, seed, weaken, live, cluster, links, recorder, random, starvation } = options
+  const { scenario, seed, weaken, live, measured, servers, cluster, links, recorder, random, starvation } = options
   const watch = new AgreementWatch(recorder, () => player)
   const player: Player = new Player({
     cluster,
@@ -128,21 +148,25 @@ async function play(options: PlayOptions): Promise<Played> {
     isHealing: weaken !== 'no-heal',
     whole: (isWhole) => watch.whole(isWhole),
   })
-  const workload = createWorkload({ seed, now: recorder.now, weaken, isLight: live !== undefined })
+  const load = measured?.load ?? { paceMs: live === undefined ? usualPaceMs : 2 * usualPaceMs }
+  const workload = createWorkload({ seed, now: recorder.now, weaken, ...load })
+  const running = { cluster, player, recorder, workload }
   // Calls to a server that is still starting would look like the effect of a fault.
-  const replicas = Math.min(scenario.replicas ?? Infinity, scenario.nodes)
-  for (const node of cluster.nodes) await untilHealthy(node, 'counting', replicas, { deadlineMs: serversMs })
+  for (const [name, { placement }] of Object.entries(servers)) {
+    const replicas = Math.min(placement?.replicas ?? Infinity, scenario.nodes)
+    for (const node of cluster.nodes) await untilHealthy(node, name, replicas, { deadlineMs: serversMs })
+  }
   await recorder.begin(cluster.node(await cluster.leader()))
   for (const node of cluster.nodes) recorder.follow(node)
   workload.start(() => player.targets())
   const held = new HeldCallLoad(scenario.approvals ?? 0, () => player.targets(), new Random(seed))
   let history: History | null = null
   try {
-    const steps = live === undefined ? player.play(scenario) : live({ player, recorder, workload })
+    const steps = live === undefined ? player.play(scenario) : live(running)
     await Promise.all([steps, weaken === 'lost-process' ? loseOne(player, scenario) : null])
     await player.settle()
     const { amiss, tookMs } = await watch.agreed()
-    await waitForRecovery({ workload, player, recorder })
+    await waitForRecovery(running)
     history = await workload.stop()
     recorder.phase('workload-stopped')
     const undecided = await held.finish(cluster.dir)

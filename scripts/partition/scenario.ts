@@ -25,7 +25,7 @@ export type Action =
   | { readonly verb: 'loss'; readonly ways: Ways; readonly loss: number }
   | { readonly verb: 'bandwidth'; readonly ways: Ways; readonly bytesPerSecond: number }
   | {
-      readonly verb: 'pause' | 'kill' | 'join' | 'leave' | 'drain' | 'replace' | 'copy' | 'swap'
+      readonly verb: 'pause' | 'kill' | 'stop' | 'join' | 'leave' | 'drain' | 'replace' | 'copy' | 'swap'
       readonly node: NodeName
     }
   /** Null: all that were paused, killed or drained. */
@@ -183,7 +183,7 @@ function parseStep(line: Line): Step {
 }
 
 const verbs =
-  'isolate, split, cut, bridge, ring, flap, delay, loss, bandwidth, pause, resume, kill, restart, join, leave, replace, copy, swap, drain, undrain, heal, wait, storm'
+  'isolate, split, cut, bridge, ring, flap, delay, loss, bandwidth, pause, resume, kill, stop, restart, join, leave, replace, copy, swap, drain, undrain, heal, wait, storm'
 
 export const stepsHelp = `Steps (a node is n1, n2, ..., leader or follower1; "others" is the rest):
   isolate leader                    cut all of a node's links
@@ -197,6 +197,7 @@ export const stepsHelp = `Steps (a node is n1, n2, ..., leader or follower1; "ot
   bandwidth n1 - n2 64KiB/s         limit bandwidth
   heal                              repair all links
   kill n1, restart [n1]             crash a node, and start it from its disk
+  stop n1                           shut a node down with SIGTERM, and wait for it
   pause n1, resume [n1]             freeze a node, and let it continue
   drain n1, undrain [n1]            take a node out of service, and back in
   join n4, leave n1                 add or remove a member
@@ -213,6 +214,7 @@ function parseAction(line: Line): Action {
     case 'bridge':
     case 'pause':
     case 'kill':
+    case 'stop':
     case 'join':
     case 'leave':
     case 'replace':

@@ -211,7 +211,7 @@ function reasonLines(deeds: readonly Deed[]): string[] {
   return sorted.slice(0, reasonsShown).map(([reason, count]) => `  ${count} ${reason}`)
 }
 
-function checkLines({ checks }: Summary): string[] {
+export function checkLines({ checks }: Pick<Summary, 'checks'>): string[] {
   const width = Math.max(...checks.map(({ check }) => check.length))
   return checks.map(({ check, isOk, detail }) => {
     const indented = detail.replaceAll('\n', `\n${' '.repeat(width + 10)}`)

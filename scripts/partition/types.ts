@@ -3,7 +3,6 @@
  * workload, and passes the record to the checks. All times are microseconds on one monotonic clock, from the workload's
  * start.
  */
-import type { ServerPlan } from '../lib/cluster-plan.ts'
 import type { MachineLoad } from '../lib/starvation.ts'
 
 /** A node as clients see it. They connect directly, without faults. */
@@ -37,8 +36,10 @@ export type Weakening = keyof typeof weakenings
 export type WorkloadOptions = {
   readonly seed: number
   readonly now: () => number
-  /** Halves the rate of requests. */
-  readonly isLight?: boolean
+  /** The mean pause between a client's operations, divided by the number of nodes. */
+  readonly paceMs?: number
+  /** Counting tools. Each node has one caller for each. */
+  readonly tools?: readonly string[]
   readonly weaken: Weakening | null
 }
 
@@ -58,16 +59,6 @@ export interface Workload {
    */
   stop(): Promise<History>
 }
-
-/**
- * executions.ts exports `serversFor`: the `mcpServers` of all nodes, including joiners. The servers may write to `dir`.
- */
-export type ServersFor = (options: {
-  dir: string
-  nodes: readonly string[]
-  replicas?: number | undefined
-  weaken: Weakening | null
-}) => Readonly<Record<string, ServerPlan>>
 
 /** executions.ts exports `readExecutions`, which is called after all nodes have exited. */
 export type ReadExecutions = (dir: string) => Promise<readonly Execution[]>
@@ -91,6 +82,8 @@ export type Operation = {
   readonly kind: 'kv-put' | 'kv-get' | 'kv-stale-get' | 'call'
   /** The key or, for a call, a unique id by which the server counts executions. */
   readonly key: string
+  /** The tool of a call. */
+  readonly tool?: string
   /** From 1. */
   readonly attempt: number
   /** The value read, or written (unique per put). Null if the key was absent or the value is unknown. */

@@ -6,18 +6,13 @@ import { setMaxListeners } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Random } from '../../src/std/random.ts'
 import { Caller, Reader, StaleReader, Writer, type ClientParts } from './clients.ts'
+import { countingTool } from './executions.ts'
 import { Requests } from './requests.ts'
 import type { CreateWorkload, History, NodeTarget, Operation, Workload, WorkloadOptions } from './types.ts'
 
-const kinds = [
-  { prefix: 'w', clients: 3, make: (parts: ClientParts) => new Writer(parts) },
-  { prefix: 'r', clients: 2, make: (parts: ClientParts) => new Reader(parts) },
-  { prefix: 's', clients: 1, make: (parts: ClientParts) => new StaleReader(parts) },
-  { prefix: 'c', clients: 2, make: (parts: ClientParts) => new Caller(parts) },
-]
 /** How soon a new node gets its clients. */
 const checkIntervalMs = 50
-const paceMs = 40
+export const usualPaceMs = 40
 
 export const createWorkload: CreateWorkload = (options) => new Load(options)
 
@@ -75,23 +70,25 @@ class Load implements Workload {
 
   /** `number` keeps client names, and so their values, distinct from those of the node's earlier clients. */
   #clientsOf(home: string, number: number): { run(): Promise<void> }[] {
-    const { now, weaken, isLight = false } = this.#options
-    return kinds.flatMap(({ prefix, clients, make }) =>
-      Array.from({ length: clients }, (_, at) =>
-        make({
-          name: `${prefix}${number}${'abc'[at] ?? ''}`,
-          home,
-          paceMs: isLight ? 2 * paceMs : paceMs,
-          random: new Random(this.#random.uint32()),
-          requests: this.#requests,
-          now,
-          targets: this.#targets,
-          weaken,
-          note: (operation) => this.#history.push(operation),
-          seen: this.#seen,
-          stopped: this.#stop.signal,
-        }),
-      ),
-    )
+    const { now, weaken, paceMs = usualPaceMs, tools = [countingTool, countingTool] } = this.#options
+    const parts = (prefix: string, at: number): ClientParts => ({
+      name: `${prefix}${number}${String.fromCodePoint(97 + at)}`,
+      home,
+      paceMs,
+      random: new Random(this.#random.uint32()),
+      requests: this.#requests,
+      now,
+      targets: this.#targets,
+      weaken,
+      note: (operation) => this.#history.push(operation),
+      seen: this.#seen,
+      stopped: this.#stop.signal,
+    })
+    return [
+      ...[0, 1, 2].map((at) => new Writer(parts('w', at))),
+      ...[0, 1].map((at) => new Reader(parts('r', at))),
+      new StaleReader(parts('s', 0)),
+      ...tools.map((tool, at) => new Caller(parts('c', at), tool)),
+    ]
   }
 }

@@ -49,6 +49,7 @@ describe('a scenario', () => {
     ['pause follower2', { verb: 'pause', node: 'follower2' }],
     ['resume', { verb: 'resume', node: null }],
     ['kill leader', { verb: 'kill', node: 'leader' }],
+    ['stop n1', { verb: 'stop', node: 'n1' }],
     ['restart n2', { verb: 'restart', node: 'n2' }],
     ['join n6', { verb: 'join', node: 'n6' }],
     ['leave n4', { verb: 'leave', node: 'n4' }],
