@@ -1,5 +1,5 @@
 /**
- * The safety checks that test/faults/combination also applies to real nodes. A call has the `person` and `client` that
+ * The safety checks of effects, lost writes and leaks. A call has the `person` and `client` that
  * made it, its `tool` and `word`, its `text` or `error`, and the times at which it `began` and `ended`.
  */
 

@@ -7,7 +7,7 @@ import path from 'node:path'
 import { expect } from 'vitest'
 import type { Random } from '../../../src/std/random.ts'
 import { waitFor } from '../../wait.ts'
-import { checkStaysOut, checkVerdictsOfFault } from './checks.ts'
+import { checkServerStatus, checkStaysOut, checkVerdictsOfFault } from './checks.ts'
 import { Client } from './client.ts'
 import type { Machine, Site } from './site.ts'
 
@@ -52,7 +52,10 @@ export const actions: Record<string, Action> = {
     async play(site, random) {
       const machine = pick(random, site.members)
       await site.stop(machine, pick(random, ['SIGTERM', 'SIGKILL'] as const))
-      if (random.below(2) === 0) await checkVerdictsOfFault(site)
+      if (random.below(2) === 0) {
+        await checkVerdictsOfFault(site)
+        await checkServerStatus(site)
+      }
       await site.start(machine)
     },
   },
@@ -70,6 +73,7 @@ export const actions: Record<string, Action> = {
       const old = pick(random, site.members)
       await site.stop(old)
       await checkVerdictsOfFault(site)
+      await checkServerStatus(site)
       const link = await newLink(site, '--replace', old.id)
       site.retire(old)
       const machine = await site.addMachine()

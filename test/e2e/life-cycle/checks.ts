@@ -4,6 +4,8 @@ import { waitFor } from '../../wait.ts'
 import type { Machine, Site } from './site.ts'
 
 const settleMs = 120_000
+/** How long a server's status may lag behind. It covers a failure detection and an election on a busy machine. */
+const statusLagMs = 30_000
 
 /** Waits until `problemOf` finds nothing on any running member. */
 async function untilAll(site: Site, what: string, problemOf: (machine: Machine, status) => Promise<unknown>) {
@@ -32,7 +34,22 @@ export async function checkVerdictsOfFault(site: Site): Promise<void> {
   })
 }
 
-/** The members form one healthy cluster with nobody else in it, which holds every acknowledged write once. */
+/** While a machine is off, a server that claims to serve answers, and one that does not says why. */
+export async function checkServerStatus({ client, members, isOn }: Site): Promise<void> {
+  const check = ({ id, address }: Machine) => {
+    let view
+    const isTruthful = async () => {
+      // Without a majority, the verdict gives the reason.
+      if ((await client.send(address, 'GET', '/v1/status'))?.verdict.state === 'unavailable') return true
+      view = await client.send(address, 'GET', '/v1/servers/notes')
+      return view?.isServing ? client.append(address) : Boolean(view?.problem)
+    }
+    return waitFor(() => `a true status of the server on ${id}: ${JSON.stringify(view)}`, isTruthful, statusLagMs, 500)
+  }
+  await Promise.all(members.filter(isOn).map(check))
+}
+
+/** The members form one healthy cluster with nobody else in it. It holds each acknowledged write once, and no refused one. */
 export async function checkSettled(site: Site): Promise<void> {
   const { client, members } = site
   const expected = members.map(({ id, address }) => `${id}=${address}:6270`).sort()
@@ -52,6 +69,7 @@ export async function checkSettled(site: Site): Promise<void> {
     const present = new Set([...stored.keys, ...stored.lines])
     const lost = [...keys, ...lines].filter((write) => !present.has(write))
     expect(lost, `acknowledged writes that are lost, read through ${id}`).toEqual([])
+    expect([...present.intersection(client.refused)], `refused writes, read through ${id}`).toEqual([])
     expect(stored.lines, 'each call ran once').toEqual([...new Set(stored.lines)])
   }
 }

@@ -10,6 +10,8 @@ export type Writes = { keys: string[]; lines: string[] }
 
 export class Client {
   acknowledged: Writes = { keys: [], lines: [] }
+  /** The keys and lines whose write got a 503, which promises that it had no effect. */
+  readonly refused = new Set<string>()
   /** The last failure, by address and route. */
   readonly failures = new Map<string, string>()
   readonly #socketPath: string
@@ -48,7 +50,7 @@ export class Client {
     // A late answer from before a restore must not count afterwards.
     const { keys } = this.acknowledged
     const key = `k${(this.#count += 1)}`
-    const isDone = (await this.send(address, 'PUT', `/v1/kv/${key}`, 1)) !== null
+    const isDone = (await this.send(address, 'PUT', `/v1/kv/${key}`, 1, key)) !== null
     if (isDone) keys.push(key)
     return isDone
   }
@@ -56,7 +58,8 @@ export class Client {
   async append(address: string): Promise<boolean> {
     const { lines } = this.acknowledged
     const line = `l${(this.#count += 1)}`
-    const isDone = (await this.#call(address, 'write', `fs.appendFileSync(dir + '/lines', '${line}\\n')`)) !== undefined
+    const code = `fs.appendFileSync(dir + '/lines', '${line}\\n')`
+    const isDone = (await this.#call(address, 'write', code, line)) !== undefined
     if (isDone) lines.push(line)
     return isDone
   }
@@ -75,8 +78,8 @@ export class Client {
     return text === undefined ? null : { keys, lines: text.split('\n').filter(Boolean) }
   }
 
-  /** Resolves to the body of a successful answer, and otherwise to null. */
-  async send(address: string, method: string, route: string, body?: unknown) {
+  /** Resolves to the body of a successful answer, and otherwise to null. `written` is the key or line of a write. */
+  async send(address: string, method: string, route: string, body?: unknown, written?: string) {
     const headers = {
       host: `${address}:6270`,
       authorization: `Bearer ${this.#key}`,
@@ -88,6 +91,7 @@ export class Client {
       const [answer] = await once(sent.end(JSON.stringify(body)), 'response')
       const parsed = await json(answer)
       if (answer.statusCode === 200) return parsed
+      if (answer.statusCode === 503 && written !== undefined) this.refused.add(written)
       this.failures.set(`${address}${route}`, JSON.stringify(parsed))
     } catch (error) {
       this.failures.set(`${address}${route}`, String(error))
@@ -95,8 +99,8 @@ export class Client {
     return null
   }
 
-  async #call(address: string, tool: string, code: string) {
-    const answer = await this.send(address, 'POST', `/v1/tools/notes__${tool}/call`, { arguments: { code } })
+  async #call(address: string, tool: string, code: string, written?: string) {
+    const answer = await this.send(address, 'POST', `/v1/tools/notes__${tool}/call`, { arguments: { code } }, written)
     return answer?.result.structuredContent?.value
   }
 }
