@@ -159,13 +159,16 @@ function timeless(value: unknown): unknown {
 }
 
 describe('server-everything through two nodes', () => {
+  let visits: Visit[] = []
+  beforeAll(async () => {
+    visits = await Promise.all([directly(), through()])
+  })
+  afterAll(() => Promise.all(visits.map(({ client }) => client.close())))
+
   it.each(Object.entries(actions))('gives the SDK client the same as a direct connection: %s', async (_name, act) => {
-    const [one, two] = [await directly(), await through()]
-    try {
-      expect(timeless(await act(two))).toEqual(timeless(await act(one)))
-    } finally {
-      await Promise.all([one.client.close(), two.client.close()])
-    }
+    for (const { told } of visits) told.length = 0
+    const [expected, actual] = await Promise.all(visits.map(act))
+    expect(timeless(actual)).toEqual(timeless(expected))
   })
 })
 

@@ -1,60 +1,65 @@
+/** The official suites of both eras, through n1 for an HTTP and a stdio server on n2. */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import type { LocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { officialSuites, runOfficialSuite } from '../../mcp-conformance/official-suite.ts'
-import { fixturePath, startFixture } from '../../fixtures/fixture-process.ts'
-import type { FixtureProcess } from '../../fixtures/fixture-process.ts'
+import { startLocalCluster, type LocalCluster } from '../../../scripts/lib/local-cluster.ts'
+import { fixturePath, startFixture, type FixtureProcess } from '../../fixtures/fixture-process.ts'
+import { modernSuite, officialSuites, runOfficialSuite } from '../../mcp-conformance/official-suite.ts'
 import { waitFor } from '../../wait.ts'
-import { connectClient } from '../mcp-client.ts'
+import { modernRequest } from '../modern-client.ts'
 
-// The official suites' fixture, on n2 through n1, and also directly to learn which tests it fails by itself.
-let fixture: FixtureProcess
+let legacy: FixtureProcess
+let modern: FixtureProcess
 let cluster: LocalCluster
+const urlOf = (server: string) => `${cluster.node('n1').mcpUrl}/${server}`
 
 beforeAll(async () => {
-  fixture = await startFixture('conformance', 'http')
+  ;[legacy, modern] = await Promise.all([
+    startFixture('conformance', 'http'),
+    startFixture('modern-conformance', 'http'),
+  ])
   const placement = { where: { node: 'n2' } }
-  cluster = await startLocalCluster({
-    nodes: 2,
-    servers: {
-      http: { url: `http://127.0.0.1:${fixture.port}/mcp`, placement },
-      stdio: { command: process.execPath, args: [fixturePath('conformance'), 'stdio'], placement },
-    },
-  })
-  for (const server of ['http', 'stdio']) await waitFor(`${server} on n1`, () => isThere(urlOf(server)))
+  const http = ({ port }: FixtureProcess) => ({ url: `http://127.0.0.1:${port}/mcp`, placement })
+  const stdio = (name: string) => ({ command: process.execPath, args: [fixturePath(name), 'stdio'], placement })
+  const servers = {
+    'legacy-http': http(legacy),
+    'legacy-stdio': stdio('conformance'),
+    'modern-http': http(modern),
+    'modern-stdio': stdio('modern-conformance'),
+  }
+  cluster = await startLocalCluster({ nodes: 2, servers })
+  for (const server of Object.keys(servers))
+    await waitFor(server, async () => (await modernRequest(urlOf(server), 'tools/list')).result?.tools.length > 0)
 })
 
 afterAll(async () => {
-  await cluster.stop()
-  await fixture.stop()
+  await cluster?.stop()
+  await Promise.all([legacy?.stop(), modern?.stop()])
 })
 
-function urlOf(server: string): string {
-  return `${cluster.node('n1').mcpUrl}/${server}`
-}
-
-async function isThere(url: string): Promise<boolean> {
-  try {
-    const client = await connectClient(url)
-    const { tools } = await client.listTools()
-    await client.close()
-    return tools.length > 0
-  } catch {
-    return false
-  }
-}
-
-describe.each(officialSuites.map((suite) => [suite.name, suite] as const))('the official suite %s', (_name, suite) => {
-  const ways: readonly [string, () => string][] = [
-    ['passes without us', () => `http://127.0.0.1:${fixture.port}/mcp`],
-    ['passes through n1 for an HTTP server on n2', () => urlOf('http')],
-    ['passes through n1 for a stdio server on n2', () => urlOf('stdio')],
-  ]
-  it.each(ways)('%s', async (_name, url) => {
-    const findings = await runOfficialSuite(suite, url())
+describe.each(['http', 'stdio'])('a server over %s', (transport) => {
+  it.each(officialSuites.map((suite) => [suite.name, suite] as const))('passes %s', async (_name, suite) => {
+    const findings = await runOfficialSuite(suite, urlOf(`legacy-${transport}`))
     // A call that takes over 0.5 s, as a process start can, is answered as a stream. The suite then expects a retry
     // field, which is due only before a stream is closed early.
     expect(findings.wrong.filter((each) => !each.includes('server-sse-retry-field: WARNING'))).toEqual([])
     expect(findings.scenarios).toHaveLength(suite.scenarios)
   })
+
+  it(`passes ${modernSuite.name}`, async () => {
+    const findings = await runOfficialSuite(modernSuite, urlOf(`modern-${transport}`))
+    expect(findings.wrong).toEqual([])
+    expect(findings.scenarios).toHaveLength(modernSuite.scenarios)
+  })
+})
+
+it('passes cache hints and unknown Mcp-Param headers through', async () => {
+  const read = await modernRequest(urlOf('modern-http'), 'resources/read', { uri: 'test://static-text' })
+  expect(read.result).toMatchObject({ ttlMs: 5000, cacheScope: 'public' })
+  const headers = { 'mcp-param-region': 'eu', 'mcp-param-other': 'x' }
+  const { result } = await modernRequest(
+    cluster.node('n1').mcpUrl,
+    'tools/call',
+    { name: 'modern-http__test_header', arguments: { region: 'eu' } },
+    { headers },
+  )
+  expect(JSON.parse(result.content[0].text)).toMatchObject({ ...headers, 'mcp-name': 'test_header' })
 })
