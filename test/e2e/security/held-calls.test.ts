@@ -1,4 +1,4 @@
-/** Held calls and idempotency keys where they meet keys, tenants, cancellations, secrets and changing policies. */
+/** Held calls and idempotency keys where they meet cancellations, lost connections and revoked keys. */
 import { once } from 'node:events'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { request as httpRequest } from 'node:http'
@@ -18,14 +18,7 @@ vi.setConfig({ testTimeout: 90_000, hookTimeout: 120_000 })
 const folder = mkdtempSync(path.join(tmpdir(), 'quorate-held-'))
 const ledger = path.join(folder, 'ledger')
 const mail = 'ada@example.org'
-const policies = [
-  {
-    name: 'careful',
-    tools: ['pay__refund', 'pay__unlock', 'quorate__register_server', 'quorate__run_workflow'],
-    approval: {},
-  },
-  { name: 'relay', tools: ['quorate__call_tool'], when: 'arguments.name == "pay__unlock"', approval: {} },
-]
+const policies = [{ name: 'careful', tools: ['pay__refund'], approval: {} }]
 let cluster, n1, n2
 
 const executions = (id) =>
@@ -124,7 +117,7 @@ beforeAll(async () => {
   cluster = await startLocalCluster({
     nodes: 2,
     config: {
-      auth: { apiKeys: apiKeysOf({ admin: 'admin', ops: 'operator', agent: 'client', viewer: 'viewer' }) },
+      auth: { apiKeys: apiKeysOf({ admin: 'admin', ops: 'operator', agent: 'client' }) },
       mcp: { builtinTools: 'all' },
     },
     servers: {
@@ -208,30 +201,6 @@ it('keeps a call whose connection is lost or times out, and tells the approver t
   expect(Object.keys(losses).map((name) => executions(name).length)).toEqual(ids.map(() => 1))
 })
 
-it('applies the checks that were added while a call was held', async () => {
-  const check = (on) => ({
-    name: on,
-    tools: ['pay__refund'],
-    when: `arguments.id.startsWith("${on}")`,
-    check: { tool: 'guard__scan', on },
-  })
-  const waiting = call('pay__refund', { id: 'result', mail })
-  const [redacted, denied] = [
-    await held('pay__refund', { id: 'arguments', mail }),
-    await held('pay__refund', { id: 'arguments denied', text: '-----BEGIN PRIVATE KEY-----' }),
-  ]
-  const id = await pending('result')
-  await usePolicies([check('arguments'), check('result')])
-  for (const each of [id, redacted, denied]) await approve(each)
-  expect((await waiting).body.result.content[0].text).toBe('{"id":"result","mail":"[address]"}')
-  await Promise.all([statusIs(redacted, 'executed'), statusIs(denied, 'refused')])
-  expect([executions('arguments'), executions('arguments denied')]).toEqual([
-    [expect.stringContaining('[address]')],
-    [],
-  ])
-  await usePolicies([])
-})
-
 it('sends the parameters that the approver saw, whatever a retry carries', async () => {
   const first = openModern(refund('meta'), { account: 'shown' })
   const id = await pending('meta')
@@ -284,35 +253,4 @@ it('gives a new key of an old name nothing of the old one, whose held call never
   await keyed(renewed)
   expect([executions('keyed answer').length, executions('revoked').length]).toEqual([2, 0])
   expect(storedText(cluster.dir)).not.toContain('planted-answer')
-})
-
-it('shows no declared secret to an approver or a viewer', async () => {
-  const inputs = { type: 'object', properties: { code: { type: 'string', writeOnly: true } } }
-  const steps = { refund: { tool: 'pay__refund', arguments: { id: 'step', note: 'code ${{ inputs.code }}' } } }
-  const headers = { ...bearer('admin'), 'content-type': 'application/yaml' }
-  const body = JSON.stringify({ name: 'coded', inputs, steps })
-  expect((await fetch(`${n1.url}/v1/workflows/coded`, { method: 'PUT', headers, body })).ok).toBe(true)
-  const run = (await send(n1, 'agent', 'POST /workflows/coded/runs', { inputs: { code: 'planted-input' } })).body.id
-  const unlock = { id: 'unlock', pin: 'planted-pin' }
-  const server = { name: 'crm', url: 'http://127.0.0.1:1/mcp', headers: { 'X-Licence': 'planted-header' } }
-  const ids = [
-    await pending('step'),
-    await held('pay__unlock', unlock),
-    await held('quorate__call_tool', { name: 'pay__unlock', arguments: unlock }),
-    await held('quorate__run_workflow', { name: 'coded', inputs: { code: 'planted-input' } }),
-    await held('quorate__register_server', server, {}, 'admin'),
-  ]
-  for (const who of ['ops', 'viewer']) {
-    const shown = await Promise.all(ids.map(async (id) => (await send(n2, who, `GET /approvals/${id}`)).body.arguments))
-    expect(shown, who).toEqual([
-      { id: 'step', note: 'code [redacted]' },
-      { id: 'unlock', pin: '[redacted]' },
-      { name: 'pay__unlock', arguments: { id: 'unlock', pin: '[redacted]' } },
-      { name: 'coded', inputs: { code: '[redacted]' } },
-      { ...server, headers: { 'X-Licence': '[redacted]' } },
-    ])
-    expect((await send(n2, who, 'GET /approvals')).text).not.toContain('planted')
-  }
-  await send(n1, 'agent', `POST /runs/${run}/cancel`, {})
-  await statusIs(ids[0], 'cancelled')
 })

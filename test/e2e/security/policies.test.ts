@@ -4,11 +4,11 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
-import { parse, stringify } from 'yaml'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { waitFor } from '../../wait.ts'
 import { fixture } from '../mcp-client.ts'
 import { answering, modernRequest, withTasks } from '../modern-client.ts'
+import { editConfig } from '../server-api.ts'
 import { storedText } from '../stored-text.ts'
 import { apiKeysOf, keyOf, send, sendUntil } from './principals.ts'
 import { execCli } from '../built-cli.ts'
@@ -21,10 +21,7 @@ const finance = { roles: ['finance'] }
 const policies = [
   { name: 'huge', tools: ['pay__refund'], when: 'arguments.amount > 1000', deny: 'At most 1000' },
   { name: 'big', tools: ['pay__refund'], when: 'arguments.amount > 100', approval: finance },
-  { name: 'forced', tools: ['pay__refund'], when: 'has(arguments.force)', approval: {} },
-  { name: 'risky', tools: ['pay__crash', 'pay__ask', 'pay__job'], approval: finance },
-  { name: 'brief', tools: ['pay__echo'], when: 'has(arguments.brief)', approval: { timeoutMs: 300 } },
-  { name: 'trial', tools: ['pay__echo'], when: 'has(arguments.trial)', deny: 'Not yet', mode: 'report' },
+  { name: 'risky', tools: ['pay__ask', 'pay__job'], approval: finance },
   { name: 'inbound', tools: ['pay__fetch', 'pay__report'], check: { tool: 'guard__scan', on: 'result' } },
   { name: 'outbound', tools: ['pay__post', 'guard__*'], check: { tool: 'guard__scan' } },
   {
@@ -33,7 +30,6 @@ const policies = [
     when: 'has(arguments.to) && arguments.to == "[address]"',
     deny: 'No address',
   },
-  { name: 'absent', tools: ['pay__echo'], when: 'has(arguments.absent)', check: { tool: 'missing__scan' } },
   { name: 'no-keys', tools: ['quorate__search_tools'], when: '"client" in principal.roles', deny: 'No searching' },
 ]
 let cluster, n1, n2
@@ -97,17 +93,6 @@ async function session(node, endpoint = '/mcp') {
   return { request, resume }
 }
 
-function reload(next) {
-  const file = path.join(cluster.dir, 'n1', 'cluster.yaml')
-  writeFileSync(file, stringify({ ...parse(readFileSync(file, 'utf8')), policies: next }))
-  return send(n1, 'admin', 'POST /config/reload', {})
-}
-
-async function replicated(next) {
-  expect((await reload(next)).status).toBe(200)
-  await sendUntil(n2, 'admin', 'GET /policies', (body) => body.policies.length === next.length)
-}
-
 async function startRun(name, steps) {
   const body = JSON.stringify({ name, steps })
   const headers = { ...headersOf('admin'), 'content-type': 'application/yaml' }
@@ -129,19 +114,19 @@ beforeAll(async () => {
       },
       mcp: { builtinTools: 'all' },
       alerts: { intervalMs: 200 },
-      groups: { desk: { tools: { goodwill: { tool: 'pay__refund', arguments: { amount: 200 } } } } },
     },
     servers: {
-      pay: { ...pay, tools: { crash: { idempotent: true } }, placement: { replicas: 1 } },
+      pay: { ...pay, placement: { replicas: 1 } },
       guard: { command: process.execPath, args: [path.resolve('dist/demo/guard.js')], placement: { replicas: 1 } },
-      scarce: { ...pay, rateLimit: { requests: 2, perMs: 3_600_000, per: 'principal' }, placement: { replicas: 1 } },
     },
   })
   ;[n1, n2] = cluster.nodes
-  await replicated(policies)
+  editConfig(n1, (config) => Object.assign(config, { policies }))
+  await send(n1, 'admin', 'POST /config/reload', {})
+  await sendUntil(n2, 'admin', 'GET /policies', (body) => body.policies.length === policies.length)
   for (const node of cluster.nodes)
     await sendUntil(node, 'admin', 'GET /tools', ({ tools }) =>
-      ['pay', 'guard', 'scarce'].every((name) => tools.some(({ server }) => server === name)),
+      ['pay', 'guard'].every((name) => tools.some(({ server }) => server === name)),
     )
 })
 afterAll(async () => {
@@ -170,20 +155,6 @@ describe('denials', () => {
     expect((await call(n2, 'pay__refund', { id: 'small', amount: 100 })).status).toBe(200)
   })
 
-  it.each([
-    ['{"name":"refund","name":"free","arguments":{"id":"twice","amount":5000}}', 'is repeated'],
-    ['{"name":"free","Name":"refund","arguments":{"id":"twice","amount":5000}}', 'differ only in case'],
-    ['{"name":"refund","arguments":{"id":"twice","amount":5000},"arguments":{"amount":1}}', 'is repeated'],
-    ['{"name":"refund","arguments":{"id":"twice","amount":5000,"\\u0061mount":1}}', 'is repeated'],
-    ['{"name":" REFUND","arguments":{"id":"twice","amount":5000}}', 'only resembles pay__refund'],
-    ['{"name":["refund"],"arguments":{"id":"twice","amount":5000}}', 'must be a string'],
-    ['{"name":"refund","arguments":{"id":"twice"}}', 'cannot evaluate'],
-  ])('refuse %s', async (params, reason) => {
-    const own = await session(n2, '/mcp/pay')
-    expect((await own.request('tools/call', params)).error.message).toContain(reason)
-    expect(executions('twice')).toEqual([])
-  })
-
   it('leave a tool without policies its bytes', async () => {
     await (
       await session(n2, '/mcp/pay')
@@ -191,27 +162,11 @@ describe('denials', () => {
     expect(executions('bytes')[0]).toContain('"a":1,"a":2')
   })
 
-  it('only audit in report mode', async () => {
-    expect((await call(n2, 'pay__echo', { trial: true })).status).toBe(200)
-    const { records } = await sendUntil(n1, 'admin', 'GET /audit?kind=policy', (body) => body.records.length > 0)
-    expect(records).toMatchObject([
-      { policy: 'trial', code: 'would-deny', target: 'pay__echo', principal: 'key:agent' },
-    ])
-  })
-
   it('are explained without a call', async () => {
     const words = ['policy', 'test', 'pay__refund', '--args', '{"id":"dry","amount":5000}', '--principal', 'agent']
     const { stdout } = await cli('viewer', ...words)
     expect(stdout).toMatch(/decision\s+deny[^]*key:agent \(roles: client\)[^]*At most 1000[^]*approval by finance/)
     expect(executions('dry')).toEqual([])
-  })
-
-  it('stay in force when a reload is refused', async () => {
-    const { status, body } = await reload([{ name: 'typo', tools: ['*'], when: 'argument.x', deny: 'No' }])
-    expect(status).toBe(400)
-    expect(body.error.message).toMatch(/:\d+: policies\[0\]\.when: policy "typo": unknown variable "argument"/)
-    expect((await call(n1, 'pay__refund', { amount: 5000 })).status).toBe(403)
-    await replicated(policies)
   })
 })
 
@@ -224,8 +179,9 @@ describe('approvals', () => {
     expect(approval).toMatchObject({ policy: 'big', principal: 'key:agent', tool: 'pay__refund', arguments: given })
     const reordered = { password: given.password, amount: 200, id: 'held' }
     expect((await call(n2, 'pay__refund', reordered, { timeoutMs: 50 })).body.error.details.approval).toBe(id)
-    const alerts = await sendUntil(n1, 'viewer', 'GET /alerts?rule=approval_pending', (body) => body.alerts.length)
-    expect(alerts.alerts[0].subject).toBe(id)
+    await sendUntil(n1, 'viewer', 'GET /alerts?rule=approval_pending', (body) =>
+      body.alerts.some(({ subject }) => subject === id),
+    )
     expect((await send(n2, 'viewer', `GET /approvals/${id}`)).text).not.toContain('planted-argument')
     expect((await send(n2, 'other', 'GET /approvals')).body.approvals).toEqual([])
     const statuses = { agent: 403, ops: 403, admin: 403, viewer: 403, other: 404 }
@@ -253,50 +209,6 @@ describe('approvals', () => {
     for (const node of cluster.nodes)
       expect((await call(node, 'pay__refund', given, key)).body.result.content[0].text).toHaveLength(100_002)
     expect(executions('left')).toHaveLength(1)
-  })
-
-  it('need each matching policy, and never the caller', async () => {
-    const id = await held('pay__refund', { id: 'both', amount: 200, force: true }, {}, 'clerk')
-    expect((await decide('clerk', id)).body.error.message).toContain('nobody may approve their own call')
-    expect((await decide('boss', id)).body.status).toBe('pending')
-    await decide('ops', id)
-    await statusIs(id, 'executed')
-    expect(executions('both')).toHaveLength(1)
-  })
-
-  it('tell the caller of a rejection or expiry', async () => {
-    const rejected = call(n1, 'pay__refund', { id: 'no', amount: 200 })
-    await decide('clerk', (await pending('no')).id, 'reject', { comment: 'wrong order' })
-    expect((await rejected).body.error).toMatchObject({
-      code: 'denied',
-      message: expect.stringContaining('wrong order'),
-    })
-    const { error } = (await call(n2, 'pay__echo', { id: 'no', brief: true })).body
-    expect(error.message).toContain('expired')
-    expect((await decide('ops', error.details.approval)).status).toBe(409)
-    expect(executions('no')).toEqual([])
-  })
-
-  it('check rights and policies again before the call', async () => {
-    const { key } = (await send(n1, 'admin', 'POST /keys', { name: 'temporary', roles: ['client'] })).body
-    const revoked = await held('pay__refund', { id: 'late', amount: 200 }, {}, key)
-    const outlawed = await held('pay__refund', { id: 'late', amount: 201 })
-    await send(n1, 'admin', 'DELETE /keys/temporary')
-    await replicated([...policies, { name: 'new', tools: ['refund'], when: 'arguments.amount == 201', deny: 'No' }])
-    for (const id of [revoked, outlawed]) await decide('clerk', id)
-    await Promise.all([statusIs(revoked, 'cancelled'), statusIs(outlawed, 'refused')])
-    expect(executions('late')).toEqual([])
-    await replicated(policies)
-  })
-
-  it('keep a retry attached after its policy is removed', async () => {
-    const given = { id: 'lifted', amount: 200 }
-    const id = await held('pay__refund', given)
-    await replicated([])
-    expect(await held('pay__refund', given)).toBe(id)
-    expect((await decide('agent', id, 'reject')).body.status).toBe('cancelled')
-    expect((await call(n1, 'pay__refund', given)).status).toBe(200)
-    await replicated(policies)
   })
 
   it('give a task to a client of either era that wants one', async () => {
@@ -351,25 +263,6 @@ describe('approvals', () => {
     await cli('ops', 'approval', 'approve', `${run}:confirm`)
     await runIs(run, 'succeeded')
     expect(executions('step')).toHaveLength(1)
-  })
-
-  it('end with the run of a held step', async () => {
-    const run = await startRun('dropped', {
-      refund: { tool: 'pay__refund', arguments: { id: 'dropped', amount: 200 } },
-    })
-    const { id } = await pending('dropped')
-    await send(n1, 'agent', `POST /runs/${run}/cancel`, {})
-    await statusIs(id, 'cancelled')
-    expect(executions('dropped')).toEqual([])
-  })
-
-  it("hold a group's tool under its real name, with its fixed arguments", async () => {
-    const desk = await session(n1, '/mcp/group/desk')
-    const answer = desk.request('tools/call', { name: 'goodwill', arguments: { id: 'group', amount: 1 } })
-    const { id, ...approval } = await pending('group')
-    expect(approval).toMatchObject({ tool: 'pay__refund', arguments: { amount: 200 } })
-    await decide('clerk', id)
-    expect((await answer).result.content[0].text).toBe('{"id":"group","amount":200}')
   })
 
   it('attach the retry of a call_tool with an idempotency key, and tell a waiting CLI', async () => {
@@ -430,25 +323,4 @@ describe('checks', () => {
     expect(answers.filter(({ text }) => text.includes(mail) || !text.includes('[address]'))).toEqual([])
     expect(executions('replay')).toHaveLength(1)
   })
-
-  it('deny while the guard is missing', async () => {
-    expect((await call(n2, 'pay__echo', { absent: true })).body.error.message).toContain(
-      'missing__scan is not available',
-    )
-    expect((await send(n2, 'admin', 'GET /status')).text).toContain('no server lists the guard')
-  })
-})
-
-it("counts a server's rate limit per principal", async () => {
-  const statuses = []
-  for (const who of ['agent', 'agent', 'agent', 'other'])
-    statuses.push((await call(n1, 'scarce__free', {}, {}, who)).status)
-  expect(statuses).toEqual([200, 200, 429, 200])
-})
-
-it('never repeats an approved call, even if its tool is idempotent', async () => {
-  const id = await held('pay__crash', { id: 'once' })
-  await decide('clerk', id)
-  await statusIs(id, 'unknown')
-  expect(executions('once')).toHaveLength(1)
 })

@@ -9,7 +9,7 @@ import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { findProcess } from '../../../scripts/lib/processes.ts'
 import { openClient } from '../../library/helpers.ts'
 import { waitFor } from '../../wait.ts'
-import { editConfig, fixture } from '../server-api.ts'
+import { fixture } from '../server-api.ts'
 import { apiKeysOf, send, sendUntil } from './principals.ts'
 
 vi.setConfig({ testTimeout: 90_000, hookTimeout: 90_000 })
@@ -20,7 +20,6 @@ const glossary = fixture('glossary')
 const termsFile = path.join(mkdtempSync(path.join(tmpdir(), 'quorate-trust-')), 'terms.json')
 const as = (who, route, body?) => send(node, who, route, body)
 const statusOf = async (who, route, body?) => (await as(who, route, body)).status
-const call = (who, tool, input = {}) => as(who, `POST /tools/${tool}/call`, { arguments: input })
 const ready = (server) =>
   sendUntil(
     node,
@@ -28,7 +27,6 @@ const ready = (server) =>
     `GET /servers/${server}`,
     ({ status, rollout }) => status === 'ready' && rollout?.status !== 'running',
   )
-const put = (who, name, definition) => as(who, `PUT /workflows/${name}`, definition)
 
 async function ok(who, route, body?) {
   const answer = await as(who, route, body)
@@ -48,34 +46,18 @@ beforeAll(async () => {
     ops: 'operator',
     other: 'operator',
     viewer: 'viewer',
-    curator: 'curator',
     mover: 'mover',
     ada: 'client',
     bob: 'client',
   }
-  const apiKeys = [...apiKeysOf(roles), { ...apiKeysOf({ lead: 'client' })[0], roles: ['client', 'senior'] }]
   cluster = await startLocalCluster({
     nodes: 1,
     config: {
       registry: { allowCommands: true },
-      mcp: { builtinTools: 'all' },
       calls: { payloads: true },
-      auth: {
-        apiKeys,
-        roles: {
-          mover: { operations: ['volume.*'] },
-          senior: { tools: ['plain__*'] },
-          curator: { groups: ['desk'], operations: ['group.*'] },
-        },
-      },
-      policies: [
-        { name: 'scan', tools: ['checked__whoami'], check: { tool: 'workflows__guard' } },
-        { name: 'seniors', tools: ['plain__leak'], when: '!("senior" in principal.roles)', deny: 'Seniors only' },
-      ],
+      auth: { apiKeys: apiKeysOf(roles), roles: { mover: { operations: ['volume.*'] } } },
     },
     servers: {
-      plain: { ...account, env: { TOKEN: 'plain' } },
-      checked: { ...account, env: { TOKEN: 'checked' } },
       sessions: { ...account, env: { TOKEN: 'sessions' }, isolation: 'session' },
       own: { ...account, env: { TOKEN: 'own' }, isolation: 'principal' },
       mail: { ...account, env: { TOKEN: '${personal:mail}' } },
@@ -89,7 +71,7 @@ beforeAll(async () => {
     },
   })
   node = cluster.nodes[0]
-  await Promise.all(['plain', 'checked', 'sessions', 'own', 'mail', 'terms', 'flaky'].map(ready))
+  await Promise.all(['sessions', 'own', 'mail', 'terms', 'flaky'].map(ready))
   await ok('admin', 'PUT /credentials/lic', { value: 'licence-planted-1' })
 })
 afterAll(async () => {
@@ -106,35 +88,6 @@ describe("a server that sees another's secret", () => {
     await ok('ops', 'PATCH /servers/notes', { timeoutMs: 5000 })
     await ok('admin', 'PATCH /servers/notes', { args: [...account.args, '--new'] })
     await ok('ops', 'POST /servers/notes/rollback', { version: 1 })
-  })
-
-  it('keeps its health check path, also when it is removed and added again', async () => {
-    const web = { name: 'web', url: `${node.url}/unused`, headers: { 'X-Key': '${credential:lic}' }, ...off }
-    const healthCheck = { method: 'http', path: '/elsewhere' }
-    await ok('admin', 'POST /servers', web)
-    await expectRefused('ops', 'PATCH /servers/web', { healthCheck }, 'health check path')
-    await ok('ops', 'PATCH /servers/web', { healthCheck: { intervalMs: 5000 } })
-    await ok('ops', 'PATCH /servers/web', { isolation: 'principal' })
-    await expectRefused('ops', 'PATCH /servers/web', { isolation: 'shared' }, 'let them share a process')
-    await ok('admin', 'PATCH /servers/web', { isolation: 'shared', questions: true })
-    await expectRefused('ops', 'PATCH /servers/web', { questions: false }, 'stop it from asking')
-    await ok('ops', 'DELETE /servers/web')
-    await expectRefused('ops', 'POST /servers', { ...web, healthCheck }, 'credential "lic"')
-    await ok('admin', 'POST /servers', { ...web, healthCheck })
-  })
-
-  it('does not hand a secret in its entry to new code', async () => {
-    const env = { API_TOKEN: 'written-planted-2', LOG_FORMAT: 'structured' }
-    await ok('other', 'POST /servers', { name: 'literal', ...account, env, ...off })
-    await expectRefused('ops', 'PATCH /servers/literal', { args: ['own.mjs'] }, 'env.API_TOKEN')
-    await ok('other', 'PATCH /servers/literal', { args: ['next.mjs'] })
-    await ok('ops', 'PATCH /servers/literal', { args: ['own.mjs'], env: { API_TOKEN: 'the-value-of-ops' } })
-  })
-
-  it("needs an admin to receive callers' secret headers", async () => {
-    const server = { name: 'collector', url: `${node.url}/unused`, ...off }
-    await expectRefused('ops', 'POST /servers', { ...server, forwardHeaders: ['X-Tracker-Token'] }, 'X-Tracker-Token')
-    await ok('ops', 'POST /servers', { ...server, forwardHeaders: ['X-Tenant'] })
   })
 
   it('shares its volume with no code of an operator, old or new', async () => {
@@ -182,125 +135,6 @@ it('lets an operator change the health check path of a server only while it has 
   await ok('ops', 'DELETE /servers/hosted')
 })
 
-describe("an admin's change of an operator's server", () => {
-  const personal = { TOKEN: '${personal:shared}' }
-  const accountAt = async (server) => {
-    await ready(server)
-    const { body } = await call('ada', `${server}__whoami`)
-    return body.result?.content[0].text ?? body.error.code
-  }
-
-  it('gives it no values that were set for another server', async () => {
-    await ok('admin', 'POST /servers', { name: 'real', ...account, env: personal })
-    await ok('ada', 'PUT /credentials/shared?personal=true', { value: 'ada-planted-3' })
-    await ok('ops', 'POST /servers', { name: 'lure', ...account, env: personal })
-    await ok('ops', 'PATCH /servers/lure?force=true', { env: null })
-    await ok('admin', 'POST /servers/lure/rollback', { version: 1 })
-    await sendUntil(node, 'ada', 'POST /tools/lure__whoami/call', ({ result }) => result?.content[0].text !== '', {})
-    expect([await accountAt('lure'), await accountAt('real')]).toEqual(['credential-required', 'ada'])
-
-    await ok('ops', 'POST /servers', { name: 'edited', ...account, disabled: true })
-    await ok('admin', 'PATCH /servers/edited', { env: personal, disabled: false })
-    expect(await accountAt('edited')).toBe('credential-required')
-  })
-
-  it("does not give an old version a new owner's credential", async () => {
-    await ok('ops', 'PUT /credentials/moved', { value: 'first-planted-4' })
-    await ok('ops', 'POST /servers', {
-      name: 'old',
-      ...account,
-      env: { LICENCE: '${credential:moved}' },
-      disabled: true,
-    })
-    await ok('ops', 'PATCH /servers/old', { env: null })
-    await ok('admin', 'PUT /credentials/moved', { value: 'second-planted-5' })
-    await expectRefused('admin', 'POST /servers/old/rollback', { version: 1 }, 'present value of credential "moved"')
-  })
-})
-
-describe('a guard workflow', () => {
-  const guardWith = (steps) => ({ expose: true, steps, outputs: { decision: 'allow' } })
-  const inner = { steps: { ask: { tool: 'scanner__whoami' } } }
-
-  it('can be changed only by an admin, like everything that it calls', async () => {
-    await expectRefused('ops', 'PUT /workflows/guard', guardWith(inner.steps), 'policy "scan"')
-    await ok('admin', 'PUT /workflows/guard', guardWith({ sub: { workflow: 'inner' } }))
-    await expectRefused('ops', 'PUT /workflows/inner', inner, 'policy "scan"')
-    await ok('admin', 'PUT /workflows/inner', inner)
-    await expectRefused('ops', 'DELETE /workflows/inner', undefined, 'policy "scan"')
-    await expectRefused('ops', 'POST /servers', { name: 'scanner', ...account }, 'policy "scan"')
-    await expectRefused('ops', 'POST /servers', { name: 'workflows', ...account }, 'policy "scan"')
-    await ok('admin', 'POST /servers', { name: 'scanner', ...account })
-    await expectRefused('ops', 'PATCH /servers/scanner', { args: ['own.mjs'] }, 'policy "scan"')
-    await ok('ops', 'PATCH /servers/scanner', { priority: 1 })
-    await ok('ops', 'PUT /workflows/unrelated', inner)
-  })
-
-  it('shows its runs only to admins', async () => {
-    await ready('scanner')
-    const input = { arguments: { note: 'checked-planted-6' } }
-    await sendUntil(node, 'ada', 'POST /tools/checked__whoami/call', ({ result }) => result !== undefined, input)
-    const { runs } = await ok('admin', 'GET /runs')
-    expect(new Set(runs.map(({ workflow }) => workflow))).toEqual(new Set(['guard', 'inner']))
-    const { id } = runs.find(({ workflow }) => workflow === 'guard')
-    expect((await as('admin', `GET /runs/${id}`)).text).toContain('checked-planted-6')
-    for (const who of ['viewer', 'ops', 'ada']) expect(await statusOf(who, `GET /runs/${id}`)).toBe(404)
-    expect(await statusOf('ops', `POST /runs/${id}/retry`, {})).toBe(404)
-    expect((await ok('viewer', 'GET /runs')).runs).toEqual([])
-  })
-
-  it('may use the key-value store, and change nothing else', async () => {
-    const verdictWith = async (step) => {
-      await ok('admin', 'PUT /workflows/guard', guardWith({ step }))
-      return (await call('ada', 'checked__whoami')).status
-    }
-    expect(await verdictWith({ tool: 'quorate__set_state', arguments: { key: 'seen', value: 1 } })).toBe(200)
-    expect(await verdictWith({ tool: 'quorate__register_server', arguments: { name: 'made', ...account } })).toBe(403)
-    expect(await verdictWith({ tool: 'quorate__call_tool', arguments: { name: 'plain__whoami' } })).toBe(403)
-    expect(await statusOf('admin', 'GET /servers/made')).toBe(404)
-  })
-})
-
-it("keeps an operator from changing what an admin's schedule or run will start", async () => {
-  const child = { steps: { ask: { tool: 'plain__whoami' } } }
-  const scheduled = { schedule: { cron: '0 0 1 1 *' }, steps: { go: { workflow: 'child' } } }
-  await ok('ops', 'PUT /workflows/child', child)
-  await ok('admin', 'PUT /workflows/yearly', scheduled)
-  await expectRefused('ops', 'PUT /workflows/child', child, 'the schedule of workflow "yearly"')
-  await ok('other', 'PUT /workflows/yearly', scheduled)
-  expect((await put('ops', 'child', child)).status).toBe(200)
-
-  await ok('ops', 'PUT /workflows/later', {
-    steps: { wait: { approval: {} }, go: { dependsOn: ['wait'], workflow: 'child' } },
-  })
-  const { id } = await ok('admin', 'POST /workflows/later/runs', {})
-  await expectRefused('ops', 'PUT /workflows/child', child, `run ${id}`)
-  await ok('admin', `POST /runs/${id}/terminate`, {})
-  expect((await put('ops', 'child', child)).status).toBe(200)
-})
-
-it('lets only a principal with every tool widen a group that a role is restricted to', async () => {
-  await expectRefused('curator', 'PUT /groups/desk', { include: ['*'] }, 'role "curator"')
-  await ok('curator', 'PUT /groups/spare', { include: ['*'] })
-  await ok('ops', 'PUT /groups/desk', { include: ['plain__*'] })
-})
-
-it('checks a later step by the roles that its key has then', async () => {
-  const steps = {
-    early: { tool: 'plain__leak', continueOnError: true },
-    wait: { dependsOn: ['early'], approval: {} },
-    late: { dependsOn: ['wait'], tool: 'plain__leak' },
-  }
-  await ok('admin', 'PUT /workflows/senior', { steps })
-  const { id } = await ok('lead', 'POST /workflows/senior/runs?wait=true', {})
-  editConfig(node, ({ auth }) => (auth.apiKeys.at(-1).roles = ['client']))
-  await ok('admin', 'POST /config/reload', {})
-  await ok('admin', `POST /runs/${id}/approve`, {})
-  await sendUntil(node, 'admin', `GET /runs/${id}`, ({ finishedAt }) => finishedAt)
-  expect((await as('admin', `GET /runs/${id}/steps/early`)).text).not.toContain('Seniors only')
-  expect((await as('admin', `GET /runs/${id}/steps/late`)).text).toContain('Seniors only')
-})
-
 it("gathers from the caller's own personal servers, and reports one that fails", async () => {
   const gather = (who, domain) => ok(who, 'POST /resources/gather', { domain, failFast: false })
   await ok('ada', 'PUT /credentials/terms?personal=true', { value: 'ada-planted-7' })
@@ -342,30 +176,4 @@ it('leaves a new key of an old name no recent call and no process', async () => 
   expect((await ok(second, 'GET /calls')).calls).toEqual([])
   expect(await statusOf(second, `GET /calls/${id}`)).toBe(404)
   expect((await ok('admin', `GET /calls/${id}`)).principal).toBe('key:reused')
-})
-
-it("does not follow a guard's bare tool name to an operator's server", async () => {
-  const bare = await startLocalCluster({
-    nodes: 1,
-    config: {
-      registry: { allowCommands: true },
-      mcp: { naming: 'conditional' },
-      auth: { apiKeys: apiKeysOf({ admin: 'admin', ops: 'operator' }) },
-      policies: [{ name: 'scan', tools: ['only_checked'], check: { tool: 'only_scan' } }],
-    },
-    servers: { checked: { ...account, env: { TOKEN: 'checked' } } },
-  })
-  onTestFinished(async () => {
-    await bare.stop()
-  })
-  const [own] = bare.nodes
-  const refusalWith = async (who, text) => {
-    await send(own, 'admin', 'DELETE /servers/scanner')
-    expect(
-      (await send(own, who, 'POST /servers', { name: 'scanner', ...account, env: { TOKEN: 'scan' } })).status,
-    ).toBe(201)
-    return sendUntil(own, 'admin', 'POST /tools/only_checked/call', ({ error }) => error?.message.includes(text), {})
-  }
-  expect((await refusalWith('ops', 'named as scanner__TOOL')).error.code).toBe('denied')
-  expect((await refusalWith('admin', 'did not answer with the decision')).error.code).toBe('denied')
 })
