@@ -9,7 +9,7 @@ import { fixture } from '../server-api.ts'
 import { runAgainst } from '../../cli/fake-node.ts'
 
 const keyOf = (name) => `key-of-${name}-0123456789`
-const holders = { admin: 'admin', ops: 'operator', viewer: 'viewer', ada: 'client', bob: 'narrow' }
+const holders = { admin: 'admin', ops: 'operator', viewer: 'viewer', ada: 'client', cy: 'client', bob: 'narrow' }
 let cluster, n1, n2
 
 async function send(who, route, body?, node = n1) {
@@ -20,7 +20,8 @@ async function send(who, route, body?, node = n1) {
   return { status: response.status, text, body: JSON.parse(text) }
 }
 
-const say = (who, args) => send(who, 'POST /v1/tools/a__say/call', { arguments: args })
+const say = (who, args, node = n1) => send(who, 'POST /v1/tools/a__say/call', { arguments: args }, node)
+const untilServing = () => waitFor('the server', async () => (await say('admin', { text: 'ready' })).status === 200)
 const command = (who, args) => [
   process.execPath,
   ['dist/cli/main.js', ...args, '--url', n2.url],
@@ -58,18 +59,20 @@ beforeAll(async () => {
   const auth = { apiKeys, roles: { narrow: { tools: ['a__*'], operations: ['node.*'] } } }
   cluster = await startLocalCluster({ nodes: 2, servers: { a }, config: { auth, calls: { payloads: true } } })
   ;[n1, n2] = cluster.nodes
-  await waitFor('the server', async () => (await send('admin', 'GET /v1/tools')).text.includes('a__say'))
+  await untilServing()
 }, 120_000)
 
 afterAll(() => cluster?.stop())
 
 it("finds why an MCP client's call failed with one command, through another node", async () => {
-  const { client } = await openClient(`${n1.url}/mcp`, { user: keyOf('ada') })
+  const { client } = await openClient(`${n1.url}/mcp`, { user: keyOf('cy') })
   await client.callTool({ name: 'a__say', arguments: { failure: 'ENOENT: notes.txt\nwith $SECRET' } })
   await client.callTool({ name: 'a__say', arguments: { text: 'fine' } })
-  const [, id, ...columns] = (await cli('ops', 'call', 'list', '--outcome', 'failed')).stdout.trimEnd().split('\t')
+  const [, id, ...columns] = (await cli('ops', 'call', 'list', '--outcome', 'failed', '--principal', 'key:cy')).stdout
+    .trimEnd()
+    .split('\t')
   expect(columns).toEqual([
-    'key:ada',
+    'key:cy',
     'a__say',
     'n2',
     'error',
@@ -79,7 +82,7 @@ it("finds why an MCP client's call failed with one command, through another node
     expect.stringMatching(/^\S+ \d/),
     'n1',
   ])
-  expect((await cli('ada', 'call', 'show', id)).stdout).toContain('attempt 1\tn2: error')
+  expect((await cli('cy', 'call', 'show', id)).stdout).toContain('attempt 1\tn2: error')
 
   expect(await latest('viewer', 'outcome=error')).toMatchObject({ id, error: null, isRestricted: true })
   expect((await send('viewer', `GET /v1/calls/${id}`)).text).not.toContain('notes.txt')
@@ -144,8 +147,11 @@ it('tells a terminal where its call went, and keeps that in the record', async (
   const env = { QUORATE_API_KEY: keyOf('ada') }
   const call = (args, isTTY) =>
     runAgainst(n1.url, ['tool', 'call', 'a__say', '--args', JSON.stringify(args)], { env, isTTY })
-  const route = 'n1 forwarded it to n2: the only replica\n'
-  expect((await call({ error: 'no' }, true)).stderr).toContain('n1 chose n2: the only replica\n')
+  // With authentication, a user's calls stay on the replica of their first one.
+  const route = 'n1 forwarded it to n2: principal affinity\n'
+  await expect
+    .poll(async () => (await call({ error: 'no' }, true)).stderr)
+    .toContain('n1 chose n2: principal affinity\n')
   expect(await call({ text: 'hi' }, true)).toMatchObject({ code: 0, stderr: route })
   expect(await call({ text: 'hi' }, false)).toMatchObject({ code: 0, stderr: '' })
   expect((await cli('ada', 'call', 'show', (await latest('ada')).id)).stdout).toContain(`route 1\t${route}`)
@@ -153,7 +159,12 @@ it('tells a terminal where its call went, and keeps that in the record', async (
 })
 
 it('answers without a quorum, and names the node whose calls are missing', async () => {
+  await say('ada', { text: 'before' }, n2)
   await n1.kill('SIGKILL')
+  onTestFinished(async () => {
+    await n1.restart()
+    await untilServing()
+  })
   const { stdout, stderr } = await cli('ops', 'call', 'list')
   expect(stdout).toContain('a__say')
   expect(stderr).toContain('node n1 did not answer')
