@@ -1,11 +1,11 @@
+import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import type { LocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { inspected, memoryOf } from '../../../scripts/lib/node-memory.ts'
 import { waitFor } from '../../wait.ts'
-import { fixture } from '../mcp-client.ts'
 
-// The fixture `echo` on n1, with one process per session, and no client closes its session. The first sessions set the
+// The fixture `echo.sh` on n1, with one process per session, and no client closes its session. The first sessions set the
 // baseline, and any growth after them is a leak.
 const first = 250
 const further = 750
@@ -16,14 +16,15 @@ let cluster: LocalCluster
 
 beforeAll(async () => {
   const echo = {
-    command: process.execPath,
-    args: [fixture('echo')],
+    // A shell starts many times faster than Node.js.
+    command: 'sh',
+    args: [path.resolve(import.meta.dirname, '../../fixtures/echo.sh')],
     isolation: 'session',
     isolatedMax: 32,
     placement: { where: { node: 'n1' } },
   } as const
   cluster = await startLocalCluster({
-    nodes: 3,
+    nodes: 2,
     // Compiled code would grow for minutes, by more than some leaks.
     nodeArgs: [...inspected, '--no-opt', '--no-sparkplug'],
     servers: { echo },
@@ -64,11 +65,12 @@ async function openAndDrop(sessions: number): Promise<number> {
   let most = 0
   const open = async (): Promise<void> => {
     while (started < sessions) {
-      started += 1
-      const text = `session ${started}`
+      const number = (started += 1)
+      const text = `session ${number}`
       const session = await openSession()
       expect(await callEcho(session, text)).toContain(`"text":"${text}"`)
-      most = Math.max(most, cluster.node('n1').children().length)
+      // Listing the processes costs more than a session does.
+      if (number % atOnce === 0) most = Math.max(most, cluster.node('n1').children().length)
     }
   }
   await Promise.all(Array.from({ length: atOnce }, open))
