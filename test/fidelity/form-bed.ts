@@ -18,11 +18,14 @@ export type AddedServer = {
   readonly remove: () => Promise<unknown>
 }
 
-/** Returns a function that adds a server. `target` is its URL, or its command with the arguments. */
-export function useFormBed(): (form: Form, target: readonly string[]) => Promise<AddedServer> {
+/** `target` is the server's URL, or its command with the arguments. */
+export type AddServer = (form: Form, target: readonly string[]) => Promise<AddedServer>
+
+export function useFormBed(): AddServer {
   let secured: LocalCluster
-  let open: LocalCluster
+  let open: Promise<LocalCluster> | undefined
   let count = 0
+  const registry = { allowCommands: true }
 
   async function quorate(url: string, key: string | undefined, args: string[]): Promise<string> {
     const { code, stderr } = await runAgainst(url, args, { env: { QUORATE_API_KEY: key } })
@@ -31,10 +34,8 @@ export function useFormBed(): (form: Form, target: readonly string[]) => Promise
   }
 
   beforeAll(async () => {
-    const registry = { allowCommands: true }
     const apiKeys = apiKeysOf({ admin: 'admin', ...Object.fromEntries(users.map((user) => [user, 'client'])) })
     secured = await startLocalCluster({ nodes: 2, config: { registry, auth: { apiKeys } } })
-    open = await startLocalCluster({ nodes: 1, config: { registry } })
     for (const user of users) {
       const headers = { authorization: `Bearer ${keyOf(user)}`, 'content-type': 'application/json' }
       const body = JSON.stringify({ value: `token-of-${user}` })
@@ -43,11 +44,12 @@ export function useFormBed(): (form: Form, target: readonly string[]) => Promise
       if (!response.ok) throw new Error(await response.text())
     }
   })
-  afterAll(() => Promise.all([secured?.stop(), open?.stop()]))
+  afterAll(() => Promise.all([secured?.stop(), open?.then((cluster) => cluster.stop())]))
 
   return async ({ flags, isUrl, isAnonymous }, target) => {
     const name = `server${(count += 1)}`
-    const { url } = (isAnonymous ? open : secured).node('n1')
+    const cluster = isAnonymous ? await (open ??= startLocalCluster({ nodes: 1, config: { registry } })) : secured
+    const { url } = cluster.node('n1')
     const keyFor = (user: string) => (isAnonymous ? undefined : keyOf(user))
     const elsewhere = isAnonymous ? [] : ['--set', 'placement.where.node=n2']
     const rest = isUrl ? [...target, ...flags, ...elsewhere] : [...flags, ...elsewhere, '--', ...target]

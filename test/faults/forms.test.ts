@@ -1,0 +1,3 @@
+import { testForms } from '../fidelity/form-cases.ts'
+
+testForms('others')
