@@ -1,24 +1,35 @@
-/** Large results over real sockets and pipes, on nodes with the smallest supported heap. The servers run on n1. */
+/** Large results and streams over sockets and pipes, on nodes with the smallest supported heap. The servers run on n1. */
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { forkServer, scriptCommand } from '../../../scripts/lib/child-script.ts'
 import { freePorts } from '../../../scripts/lib/free-ports.ts'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { callTool, createAgent, openSession, post } from '../../../scripts/lib/raw-mcp.ts'
+import { floodEvents, serveFlood, type Flood } from '../../integration/mcp/upstream/flood-server.ts'
+import {
+  eventsOf,
+  openSession as openRawSession,
+  OpenStream,
+  toolCall,
+  type RawSession,
+} from '../../mcp/gateway/gateway-under-test.ts'
 import { waitFor } from '../../wait.ts'
 import { modernRequest } from '../modern-client.ts'
 
 let server
+let flood: Flood
 let cluster
 
 beforeAll(async () => {
   const [port] = await freePorts(1)
   server = await forkServer('raw-server', 'http', String(port))
+  flood = await serveFlood()
   const common = { placement: { where: { node: 'n1' } }, messageBytesMax: 32_000_000, isolation: 'shared' }
   cluster = await startLocalCluster({
     nodes: 2,
     nodeArgs: ['--max-old-space-size=384'],
     servers: {
       http: { url: `http://127.0.0.1:${port}/mcp`, ...common },
+      flood: { url: flood.url, placement: common.placement },
       stdio: { ...scriptCommand('raw-server', 'stdio'), ...common },
     },
   })
@@ -32,6 +43,7 @@ beforeAll(async () => {
 afterAll(async () => {
   await cluster?.stop()
   server.disconnect()
+  await flood.close()
 })
 
 async function connect(node) {
@@ -78,3 +90,27 @@ describe.each(['http__echo', 'stdio__echo'])('%s', (name) => {
     expect(await sizeOf(call(name, { shape: 'image', bytes: 2e7 }))).toBeGreaterThan(2e7)
   })
 })
+
+describe('a client that does not read the stream of its call', () => {
+  it.each(['n1', 'n2'])('on %s applies backpressure to that call only, and then receives everything', async (node) => {
+    const url = cluster.node(node).mcpUrl
+    const session = await openRawSession(url)
+    await waitFor('the tools', async () => (await answerOf(session, 'flood__other')).includes('"result"'))
+    flood.sent = 0
+    const stream = new OpenStream(
+      await session.post(toolCall({ id: '1', tool: 'flood__flood', meta: '{"progressToken":"t"}' })),
+    )
+    await waitFor('the server to wait', () => flood.isStuck())
+    expect(flood.sent).toBeLessThan(floodEvents)
+    expect(await answerOf(session, 'flood__other')).toContain('"result"')
+    const heard = eventsOf(await stream.until(() => false)) as { id?: number; params?: { at: number } }[]
+    expect(heard.map(({ id, params }) => id ?? params?.at)).toEqual([
+      ...Array.from({ length: floodEvents }, (_, at) => at + 1),
+      1,
+    ])
+  })
+})
+
+async function answerOf(session: RawSession, tool: string): Promise<string> {
+  return (await session.post(toolCall({ id: '2', tool }))).text()
+}
