@@ -1,47 +1,9 @@
-/** One node with a 384 MiB heap. Every test ends by checking that it still serves, and records its slowest /healthz. */
+/** Input over each limit, and some just under them. test/faults/expensive-input.test.ts has the rest of that. */
 import { request } from 'node:http'
-import { setTimeout as sleep } from 'node:timers/promises'
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
-import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { recordDuration } from '../../durations.ts'
-import { expensiveExpressions, expensiveVariables } from '../../expressions/expensive.ts'
+import { describe, expect, it } from 'vitest'
 import { shapes } from '../../fixtures/json-shapes.mjs'
 import { waitFor } from '../../wait.ts'
-import { fixture } from '../server-api.ts'
-
-const keyOf = (role) => `expensive-${role}-0123456789`
-const repeat = (count, make, separator = '') => Array.from({ length: count }, (_, index) => make(index)).join(separator)
-let cluster, node, probing
-
-async function send(route, body?, { role = 'admin', headers = {} } = {}) {
-  const [method, path] = route.split(' ')
-  const response = await fetch(node.url + path, {
-    method,
-    body: typeof body === 'string' ? body : JSON.stringify(body),
-    headers: {
-      authorization: `Bearer ${keyOf(role)}`,
-      'content-type': 'application/json',
-      accept: 'application/json, text/event-stream',
-      'x-request-timeout-ms': '60000',
-      ...headers,
-    },
-  })
-  return { status: response.status, headers: response.headers, text: await response.text() }
-}
-
-/** The start and the end of the response. Parsing all of it here would delay the probe. */
-const brief = ({ status, text }) => `${status} ${text.slice(0, 1500)} ${text.slice(-1500)}`
-
-async function run(definition, inputs = '{}', headers = {}) {
-  expect(brief(await send('PUT /v1/workflows/w', definition))).toMatch(/^200/)
-  return brief(await send('POST /v1/workflows/w/runs?wait=true', `{"inputs":${inputs}}`, { headers }))
-}
-
-const computing = (source) => ({ steps: { a: { sleepMs: 0 } }, outputs: { value: `\${{ ${source} }}` } })
-const reading = (args) => ({
-  steps: { a: { tool: 'shaped__make', arguments: args } },
-  outputs: { size: '${{ size(steps.a.output) }}' },
-})
+import { brief, computing, keyOf, node, reading, repeat, run, send, testShapes } from './small-heap.ts'
 
 async function callTool(era, name, args, meta = '') {
   const message = (extra) =>
@@ -56,45 +18,6 @@ async function callTool(era, name, args, meta = '') {
   const { headers } = await send('POST /mcp', { jsonrpc: '2.0', id: 0, method: 'initialize', params })
   return brief(await send('POST /mcp', message(''), { headers: { 'mcp-session-id': headers.get('mcp-session-id') } }))
 }
-
-beforeAll(async () => {
-  const server = fixture('shaped')
-  const apiKeys = ['admin', 'viewer'].map((name) => ({ name, key: keyOf(name), roles: [name] }))
-  cluster = await startLocalCluster({
-    nodes: 1,
-    servers: { shaped: { ...server, args: [...server.args, 'stdio'] } },
-    config: { auth: { apiKeys }, mcp: { builtinTools: 'all' } },
-    nodeArgs: ['--max-old-space-size=384'],
-  })
-  ;[node] = cluster.nodes
-  await waitFor('the tool', async () => (await send('GET /v1/tools')).text.includes('shaped__make'), 60_000)
-}, 120_000)
-
-afterAll(() => cluster?.stop())
-
-beforeEach(() => {
-  const state = { isOver: false, slowestMs: 0, failures: 0 }
-  const done = (async () => {
-    for (let isLast = false; !isLast; await sleep(20)) {
-      isLast = state.isOver
-      const startedAt = performance.now()
-      const isUp = await fetch(`${node.url}/healthz`).then(
-        async (response) => (await response.text(), response.ok),
-        () => false,
-      )
-      state.failures += Number(!isUp)
-      state.slowestMs = Math.max(state.slowestMs, performance.now() - startedAt)
-    }
-  })()
-  probing = { state, done }
-})
-
-afterEach(async () => {
-  probing.state.isOver = true
-  await probing.done
-  recordDuration(probing.state.slowestMs, 1000)
-  if (probing.state.failures > 0) throw new Error('the node did not answer /healthz')
-})
 
 describe('input over a limit', { timeout: 120_000 }, () => {
   it('fails a duration of 6,000 digits, and JSON text of too many values', async () => {
@@ -201,96 +124,13 @@ describe('input over a limit', { timeout: 120_000 }, () => {
   })
 })
 
-describe('input just under the limits', { timeout: 300_000 }, () => {
-  const names = Object.keys(shapes)
-
-  it.each(names)('passes as inputs: %s', async (shape) => {
-    const definition = { inputs: { minItems: 1, properties: { a: { default: 1 } } }, ...computing('size(inputs)') }
-    const headers = { 'idempotency-key': shape.replaceAll(' ', '-') }
-    expect(await run(definition, shapes[shape](999_900), headers)).toMatch(/^200.*"status":"succeeded"/)
-  })
-
-  it.each(names)('passes as the result of a tool: %s', async (shape) => {
-    const values = shape === 'numbers' ? 800_000 : 999_900
-    expect(await run(reading({ shape, values, as: 'text' }))).toMatch(/^200.*"status":"succeeded".*"size":\d+/)
-  })
+describe('input just under the limits', () => {
+  testShapes('common')
 
   it('checks uniqueItems over 10,000 objects', async () => {
     const rows = repeat(10_000, (id) => `{"id":${id},"name":"n"}`, ',')
     const definition = { inputs: { type: 'array', uniqueItems: true }, ...computing('1') }
     expect(await run(definition, `[${rows}]`)).toMatch(/"succeeded"/)
     expect(await run(definition, `[${rows},{"name":"n","id":7}]`)).toMatch(/^400.*items ## 7 and 10000 are identical/)
-  })
-
-  it('passes as 32 MiB of text, through a step', async () => {
-    expect(await run(computing('inputs'), `"€${'a'.repeat(33_500_000)}"`)).toMatch(/^200.*"succeeded"/)
-  })
-
-  it('is served or deferred when many requests come at once', async () => {
-    await send('PUT /v1/workflows/w', computing('size(inputs)'))
-    for (const inputs of [shapes['empty objects'](999_900), `"€${'a'.repeat(30_000_000)}"`]) {
-      const body = `{"inputs":${inputs}}`
-      const all = await Promise.all(Array.from({ length: 8 }, () => send('POST /v1/workflows/w/runs?wait=true', body)))
-      expect(all.map(({ status }) => status).filter((status) => status !== 503)).toContain(200)
-      expect(all.filter(({ status }) => status !== 503 && status !== 200).map(brief)).toEqual([])
-    }
-  })
-
-  it('passes in many runs at once', async () => {
-    await send('PUT /v1/workflows/w', reading({ shape: 'empty objects', values: 999_900, as: 'text' }))
-    const all = await Promise.all(Array.from({ length: 10 }, () => send('POST /v1/workflows/w/runs?wait=true', {})))
-    expect(all.map(brief).filter((text) => !text.includes('"status":"succeeded"'))).toEqual([])
-  })
-
-  it.each([
-    [
-      '5,000 steps',
-      () =>
-        `steps:\n${repeat(5000, (at) => `  s${at}:\n    tool: a__b\n    arguments:\n      x: \${{ inputs.x + 1 }}\n      y: hello\n    retry: { maxAttempts: 3 }\n`)}`,
-    ],
-    ['tiny values', () => `steps: {a: {sleepMs: 1}}\noutputs: {l: [${'1,'.repeat(160_000)}1]}`],
-    ['tiny expressions', () => `steps: {a: {sleepMs: 1}}\noutputs: {a: "${'${{1}}'.repeat(22_000)}"}`],
-    [
-      'long expressions',
-      () => `steps: {a: {sleepMs: 1}}\noutputs: {a: "${`\${{[${'1+1+1+1,'.repeat(900)}1]}}`.repeat(34)}"}`,
-    ],
-    [
-      'subschemas',
-      () =>
-        JSON.stringify({
-          steps: { a: { sleepMs: 1 } },
-          inputs: {
-            properties: Object.fromEntries(
-              Array.from({ length: 44 }, (_, at) => [
-                `p${at}`,
-                {
-                  anyOf: Array.from({ length: 44 }, () => ({
-                    minLength: 1,
-                    maximum: 2,
-                    pattern: 'a',
-                    uniqueItems: true,
-                  })),
-                },
-              ]),
-            ),
-          },
-        }),
-    ],
-  ])('passes as a definition of %s', async (_, text) => {
-    expect(brief(await send('PUT /v1/workflows/large', text()))).toMatch(/^200/)
-  })
-
-  it.each([
-    'nested loops',
-    'empty maps',
-    'upperAscii',
-    'toJson of numbers',
-    'distinct numbers',
-    'matching',
-    'contains',
-  ])('ends at the cost limit in an expression: %s', async (name) => {
-    const { controls: _, ...variables } = expensiveVariables()
-    const source = `cel.bind(x, inputs, ${expensiveExpressions[name]})`
-    expect(await run(computing(source), JSON.stringify(variables))).toMatch(/"failed".*cost limit/)
   })
 })
