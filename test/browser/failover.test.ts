@@ -1,7 +1,13 @@
+/** Each case kills nodes or cuts links, so it has a cluster of its own. */
+import { readFileSync } from 'node:fs'
+import path from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
-import { act, card, expectAccessible, expectText, link, open, stat } from './browser.ts'
-import { keyOf, request, serversReady, sql } from './cluster.ts'
+import { Links } from '../../scripts/partition/links.ts'
+import { setWays } from '../../scripts/partition/step-links.ts'
+import { connectClient, fixture, textOf } from '../e2e/mcp-client.ts'
+import { act, card, expectAccessible, expectText, link, open, row, stat } from './browser.ts'
+import { keyOf, request, sandbox, serversReady, sql } from './cluster.ts'
 
 it('follows a failover, a lost quorum, a lost connection and the recovery without a reload', async () => {
   const cluster = await startLocalCluster({
@@ -89,14 +95,71 @@ it('tells someone who may not read the status that the node is not ready, until 
   expect(await page.getByRole('alert').count()).toBe(0)
 })
 
-it('replaces a node that has lost its disk', async () => {
-  const cluster = await startLocalCluster({ nodes: 3 })
+it('runs a held call once after its node is killed and it is approved on another, and replaces that node', async () => {
+  const ledger = path.join(sandbox, 'ledger')
+  const cluster = await startLocalCluster({
+    nodes: 3,
+    servers: { pay: { command: process.execPath, args: [fixture('ledger')], env: { LEDGER: ledger } } },
+    config: { policies: [{ name: 'big', tools: ['pay__refund'], when: 'arguments.amount > 100', approval: {} }] },
+  })
   onTestFinished(() => cluster.stop())
-  const leader = cluster.node(await cluster.leader())
-  const lost = cluster.nodes.find((node) => node !== leader)
-  const page = await open(`${leader.url}/#/nodes/${lost.id}`)
-  await expectText(page.locator('.page-header'), 'alive')
-  await lost.kill('SIGKILL')
+  const victim = cluster.node(await cluster.leader())
+  const [serving, other] = cluster.nodes.filter((node) => node !== victim)
+  await serversReady(victim.url, 1)
+  const page = await open(`${serving.url}/#/approvals`)
+  await expectText(page.locator('main'), 'Nothing waits for approval')
+
+  const refund = { name: 'pay__refund', arguments: { amount: 250, note: '<b>order\u202E7</b>' } }
+  const client = await connectClient(victim.mcpUrl)
+  const lost = client.callTool(refund).catch(() => 'lost')
+  await expectText(row(page, 'pay__refund'), /pending.*250.*big/)
+  await expectAccessible(page, 'approvals')
+  await victim.kill('SIGKILL')
+  await client.close()
+  expect(await lost).toBe('lost')
+  await expect.poll(() => request(`${serving.url}/v1/approvals`).then(Boolean, () => false)).toBe(true)
+
+  await link(page, 'pay__refund').click()
+  await expectText(card(page, 'Request'), String.raw`<b>order\u202e7</b>`)
+  await expectText(card(page, 'Request'), 'Nobody waits')
+  await act(page, 'Approve', { Comment: 'checked the order' })
+  await expectText(card(page, 'Decisions'), 'checked the order')
+  await expectText(page.locator('main'), 'executed')
+  await expectAccessible(page, 'approval')
+
+  const retrying = await connectClient(other.mcpUrl)
+  expect(JSON.parse(textOf(await retrying.callTool(refund)))).toEqual(refund.arguments)
+  await retrying.close()
+  expect(readFileSync(ledger, 'utf8').trim().split('\n')).toHaveLength(1)
+
+  await page.goto(`${serving.url}/#/nodes/${victim.id}`)
   await act(page, 'Replace')
-  await expect.poll(async () => (await request(`${leader.url}/v1/raft`)).promotable).toEqual([lost.id])
+  await expect.poll(async () => (await request(`${serving.url}/v1/raft`)).promotable).toEqual([victim.id])
+})
+
+it('shows a relayed link at both of its ends, until it is direct again', async () => {
+  const links = new Links(1)
+  onTestFinished(() => links.close())
+  const cluster = await startLocalCluster({
+    nodes: 3,
+    config: { alerts: { resolveAfterMs: 0, rules: { link_down: { forMs: 0 } } } },
+    fronted: (plans) => Promise.all(plans.map(({ id, fronts }) => links.add(id, fronts))),
+  })
+  onTestFinished(() => cluster.stop())
+  const page = await open(cluster.node('n1').url)
+  await expectText(stat(page, 'Failure tolerance'), '1 node')
+  const between = (pair) => card(page, 'Topology').getByLabel(`Link ${pair}`)
+  await expectText(between('n2 to n3'), /\d ms/)
+  setWays(links, { from: ['n2'], to: ['n3'], isBothWays: true }, { isCut: true })
+  for (const id of ['n2', 'n3'])
+    await expectText(page.getByLabel(`Node ${id}`), /n2 cannot reach n3 on its peer port; n1 relays.*Raft port/)
+  await expectText(stat(page, 'Failure tolerance'), '0 nodes')
+  await expectText(between('n2 to n3'), 'via n1')
+  const { y, height } = await card(page, 'Topology').boundingBox()
+  expect(y + height, 'the topology is on the first screen').toBeLessThan(page.viewportSize().height)
+  await expectText(card(page, 'Needs attention'), /n2\/n3\/peer n2 cannot reach n3.*Check the firewall/)
+  await expectAccessible(page, 'relayed-link')
+  links.heal()
+  await expectText(stat(page, 'Failure tolerance'), '1 node')
+  await expect.poll(() => page.innerText('main')).not.toContain('cannot reach')
 })

@@ -5,7 +5,7 @@ import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
 import { clientNames } from '../../src/cli/client-install/clients.ts'
 import { clientSteps } from '../../src/dashboard/core/client-steps.ts'
 import { fixture } from '../e2e/server-api.ts'
-import { act, button, card, expectAccessible, expectText, link, open, row } from './browser.ts'
+import { act, button, card, expectAccessible, expectText, link, open, row, stat } from './browser.ts'
 import { request, serversReady, sql } from './cluster.ts'
 
 let cluster, url
@@ -140,12 +140,24 @@ it('does not show the items of a step as its attempts', async () => {
   await expectAccessible(page, 'step-of-three')
 })
 
-it('warns before it drains its own node, links to another one, and counts the calls that then fail', async () => {
+it('gives a new server a volume under Advanced', async () => {
+  const page = await beginCommand('stored')
+  const dialog = page.getByRole('dialog')
+  await dialog.getByText('Advanced').click()
+  await field(page, 'Volume').selectOption('true')
+  await button(dialog, 'Add server').click()
+  await page.waitForURL(/servers\/stored/)
+  expect((await api('servers/stored')).definition.volume).toEqual({ home: true })
+  await api('servers/stored', 'DELETE')
+})
+
+it('warns before it drains its own node, links to another one, and shows what then fails', async () => {
   const page = await open(`${cluster.node('n2').url}/#/nodes/n2`)
   const dialog = page.getByRole('dialog')
   await button(page, 'Drain').click()
-  await expectText(dialog, /This page is served by n2.*Open n1.*sql becomes unavailable/)
+  await expectText(dialog, /This page is served by n2.*Open n1.*sql becomes unavailable: it can run only on n2/)
   await expectAccessible(page, 'drain-own')
+  expect((await api('members')).members[1].draining).toBe('no')
   await button(dialog, 'Drain').click()
   await expectText(page.locator('.page-header'), 'drained')
   expect(await link(page, 'Open n1').getAttribute('href')).toBe(`${url}/#/nodes/n2`)
@@ -153,10 +165,16 @@ it('warns before it drains its own node, links to another one, and counts the ca
 
   for (let sent = 0; sent < 10; sent += 1)
     await expect(api('tools/sql__sales_report/call', 'POST', {})).rejects.toThrow(/drain/)
-  const usage = await visit('usage?by=tool')
-  await expectText(row(usage, 'sql__sales_report'), /^sql__sales_report 10 10 /)
-  await expectAccessible(usage, 'usage-drained')
+  const other = await visit('usage?by=tool')
+  await expectText(row(other, 'sql__sales_report'), /^sql__sales_report 10 10 /)
+  await expectAccessible(other, 'usage-drained')
+  await other.goto(`${url}/#/servers/sql`)
+  await expectText(other.locator('main'), /Not serving: on n2: its node is drained.*Serving 0 \/ 1/)
+  await other.goto(`${url}/#/`)
+  await expectText(stat(other, 'Failure tolerance'), '2 of 2 voters alive, 1 drained')
+  await expectText(other.locator('.page-header'), `${url}/mcp`)
 
   await act(page, 'Undrain')
   await link(page, 'Open n1').waitFor({ state: 'detached' })
+  await expect.poll(async () => (await api('servers/sql')).isServing).toBe(true)
 })
