@@ -138,7 +138,7 @@ describe('what clients see', () => {
   })
 })
 
-describe('nodes', () => {
+describe('nodes, of which two are removed at the end', { shuffle: false }, () => {
   const members = async () => (await api('raft')).voters
 
   it('offers each role only what it may do', async () => {

@@ -1,7 +1,7 @@
 /** From an error chart to the cause of a failed call, and on to its replay. */
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
-import { button, card, expectAccessible, expectText, link, open } from './browser.ts'
+import { button, card, expectAccessible, expectText, link, open, row } from './browser.ts'
 import { files, keyOf, request, serversReady, sql } from './cluster.ts'
 import { openClient } from '../library/helpers.ts'
 
@@ -31,7 +31,7 @@ it('finds the cause of a failed call from the error chart, and replays the call 
   await link(card(page, 'Error rate'), 'Failed calls').click()
   await expectText(card(page, 'Recent calls'), /sql__query error .*nowhere.* files__read error .*<b>missing\.txt/)
   await expectAccessible(page, 'calls')
-  await link(page, 'files__read').click()
+  await link(row(page, 'missing.txt'), 'files__read').click()
   await expectText(card(page, 'Error'), '<b>missing.txt')
   await expectText(card(page, 'Details'), 'key:admin')
   await expectAccessible(page, 'call')

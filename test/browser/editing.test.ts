@@ -47,7 +47,7 @@ const api = (route, method = 'GET', body?: unknown) => request(`${url}/v1/${rout
 const editorOn = (page) => page.getByRole('textbox', { name: 'Definition', exact: true })
 const replaceIn = async (field, from, to) => field.fill((await field.inputValue()).replace(from, to))
 
-describe('a server', () => {
+describe('a server, from its first edit to its removal', { shuffle: false }, () => {
   const environment = () => readFileSync(startFile, 'utf8')
   const rolledOut = async (version) => {
     await expect
@@ -124,10 +124,8 @@ describe('a server', () => {
     await expectText(card(viewer, 'Versions'), 'healthy')
     expect(await viewer.getByRole('button', { name: /Edit|Scale|Roll back/ }).count()).toBe(0)
   })
-})
 
-describe('a credential', () => {
-  it('reaches its server, is replaced only knowingly, and is deleted', async () => {
+  it('gets a credential, which is replaced only knowingly, and is deleted', async () => {
     const page = await visit('credentials')
     const dialog = page.getByRole('dialog')
     const save = async (opener, fields: Record<string, string>) => {

@@ -90,7 +90,7 @@ it('adds an uploaded server after its warnings, and ships a new version of it', 
   await button(dialog, 'Add server').click()
   await expectText(dialog.getByRole('status'), 'greeter.zip: left out ".env"')
   await expectAccessible(page, 'server-upload')
-  expect((await api('servers')).servers).toEqual([])
+  await expect(api('servers/greeter')).rejects.toThrow('not-found')
   await button(dialog, 'Add anyway').click()
   await expectText(card(page, 'Package'), /an upload.*Ready on n1/)
   await expect.poll(greeting).toContain('hello')

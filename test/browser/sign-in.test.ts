@@ -45,6 +45,7 @@ async function signInAs(user, choice = 'Continue', address = `${url}/#/nodes`) {
 const refreshes = () => issuer.grants.filter((grant) => grant === 'refresh_token').length
 
 it('returns to the page, renews the token across a reload, and revokes it at sign-out', async () => {
+  for (const list of [issuer.grants, issuer.grantErrors]) list.length = 0
   issuer.tokenSeconds = 4
   const page = await signInAs('ada')
   await expectText(page.locator('.account'), 'jwt:ada (viewer)')

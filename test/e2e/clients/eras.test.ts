@@ -33,8 +33,8 @@ async function countOf(server: string, tag: string) {
   return Number(textOf((await request('n1', 'tools/call', { name: `${server}__events`, arguments: { tag } })).result))
 }
 
-async function api(path: string, init = {}) {
-  return (await fetch(cluster.node('n1').url + path, { ...as('admin'), ...init })).json()
+async function api(path: string, init = {}, node = 'n1') {
+  return (await fetch(cluster.node(node).url + path, { ...as('admin'), ...init })).json()
 }
 
 beforeAll(async () => {
@@ -57,7 +57,13 @@ beforeAll(async () => {
       dual: http('dual'),
       'v1-stdio': stdio('v1'),
       'v2-stdio': stdio('v2'),
-      tasks: { command: process.execPath, args: [fixturePath('modern-conformance'), 'stdio'], protocol: 'modern' },
+      tasks: {
+        command: process.execPath,
+        args: [fixturePath('modern-conformance'), 'stdio'],
+        protocol: 'modern',
+        // By default, all calls of one user would stay on one replica.
+        affinity: 'none',
+      },
     },
     config: {
       auth: {
@@ -66,11 +72,28 @@ beforeAll(async () => {
       },
     },
   })
-  await waitFor('all servers', async () => {
-    const { result } = await request('n1', 'tools/list')
-    return result?.tools.filter(({ name }) => name.endsWith('__greet')).length === servers.length + 1
-  })
+  await untilServing()
 })
+
+async function untilServing() {
+  for (const { id } of cluster.nodes)
+    await waitFor(`all servers through ${id}`, async () => {
+      const { servers: views = [] } = await api('/v1/servers', {}, id)
+      return (
+        views.flatMap(({ replicas }) => replicas).filter(({ status }) => status === 'ready').length ===
+        servers.length + 3
+      )
+    })
+}
+
+/** Stops the nodes until the test has ended. */
+async function stop(...ids: string[]) {
+  onTestFinished(async () => {
+    await Promise.all(ids.map((id) => cluster.node(id).restart()))
+    await untilServing()
+  })
+  for (const id of ids) await cluster.node(id).end()
+}
 
 afterAll(async () => {
   await cluster.stop()
@@ -323,7 +346,7 @@ it('serves a v2 client through quorate stdio, and keeps its stream and its pendi
   const subscriber = await connect('v2', 'tasks')
   await subscriber.client.listen({ resourceSubscriptions: ['test://a', 'test://b', 'test://c'] })
 
-  await cluster.node('n3').end()
+  await stop('n3')
   await waitFor('the moved subscription', () => subscriber.heard.includes('notifications/resources/updated'))
   expect(textOf((await request('n1', 'tools/call', { ...greet, ...answering(result, accept) })).result)).toBe(
     'later: Ada',
@@ -334,8 +357,7 @@ it('serves a v2 client through quorate stdio, and keeps its stream and its pendi
 })
 
 it('serves multi-round-trip calls without a quorum', async () => {
-  await cluster.node('n3').end()
-  await cluster.node('n1').end()
+  await stop('n3', 'n1')
   const call = { name: 'v1-http__greet', arguments: { tag: 'alone' } }
   const { result } = await request('n2', 'tools/call', call)
   expect(textOf((await request('n2', 'tools/call', { ...call, ...answering(result, accept) })).result)).toBe(

@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs'
-import { afterAll, beforeAll, expect, it } from 'vitest'
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { untilHealthy } from '../../../scripts/lib/unreliable-servers.ts'
 import { waitFor } from '../../wait.ts'
@@ -106,6 +106,7 @@ it('follows a run through a child run to its server', async () => {
 
 it('serves calls while the collector fails, and says so', async () => {
   collector.status = 401
+  onTestFinished(() => void (collector.status = 200))
   expect(await client.callTool({ name: 'echo__meta' })).toMatchObject({ isError: false })
   await waitFor('the warning', () => readFileSync(n1.logFile, 'utf8').includes('trace-export-failed'))
 })

@@ -30,7 +30,15 @@ function balanced(url, init?, node = cluster.nodes[(turn += 1) % 3]) {
 
 function sign(claims = {}, { typ = 'oauth-id-jag+jwt', key = keys.privateKey } = {}) {
   const iat = Math.floor(Date.now() / 1000)
-  const usual = { iss: issuer, sub: 'ann', aud: publicUrl, client_id: 'agent', jti: randomUUID(), iat, exp: iat + 300 }
+  const usual = {
+    iss: issuer,
+    sub: 'anyone',
+    aud: publicUrl,
+    client_id: 'agent',
+    jti: randomUUID(),
+    iat,
+    exp: iat + 300,
+  }
   return new SignJWT({ ...usual, ...claims }).setProtectedHeader({ alg: 'ES256', typ }).sign(key)
 }
 
@@ -92,14 +100,14 @@ afterAll(async () => {
   jwks.close().closeAllConnections()
 })
 
-it("lets the SDK's client call as the user, with the roles of her groups", async () => {
+it("lets the SDK's client call as the user, with the roles of her groups, and counts her usage", async () => {
   const toolsOf = async (groups) => {
     const authProvider = new CrossAppAccessProvider({
       clientId: 'agent',
       clientSecret: secret,
       expectedIssuer: publicUrl,
       assertion: ({ authorizationServerUrl: aud, resourceUrl: resource }) =>
-        sign({ aud, resource, groups, name: 'Ann Lee' }),
+        sign({ aud, resource, groups, sub: 'ann', name: 'Ann Lee' }),
     })
     const client = new Client({ name: 'agent', version: '1' })
     await client.connect(
@@ -115,7 +123,7 @@ it("lets the SDK's client call as the user, with the roles of her groups", async
   expect(await toolsOf(['staff'])).toBeGreaterThan(0)
 
   const [node] = cluster.nodes
-  const accessToken = await sign({ groups: ['staff'], name: 'Ann Lee' }, { typ: 'at+jwt' })
+  const accessToken = await sign({ groups: ['staff'], sub: 'ann', name: 'Ann Lee' }, { typ: 'at+jwt' })
   expect((await send(node, accessToken, 'GET /usage')).body).toMatchObject({
     isOwn: true,
     rows: [{ key: 'jwt:ann', calls: 1 }],
@@ -123,6 +131,15 @@ it("lets the SDK's client call as the user, with the roles of her groups", async
   })
   const { grants } = (await send(node, accessToken, 'GET /grants')).body
   expect(grants).toMatchObject([{ principal: 'jwt:ann', client: 'agent' }, { redirectsTo: '(assertion)' }])
+
+  const env = { ...process.env, QUORATE_API_KEY: keyOf('admin') }
+  const run = (...args) => execCli(['usage', '--url', cluster.nodes[1].url, ...args], { env })
+  const cli = async (...args) => (await run(...args)).stdout
+  expect(await cli('--principal', 'Ann Lee')).toMatch(/^jwt:ann\t1\t\d(?:\t\d+){3}\tAnn Lee\n$/)
+  expect(await cli('--by', 'server', '--csv')).toMatch(/^server,calls,failures,durationMs,resultBytes\nsearch,1,/)
+  expect(await cli('--unused')).toMatch(/^(?:tool\tsearch__\S+\n)+$/)
+  env.QUORATE_API_KEY = accessToken
+  expect((await run('--unused')).stderr).toContain('unused by you from')
 })
 
 it('keeps the listed roles of a user whose assertion names no groups', async () => {
@@ -211,19 +228,9 @@ it('refuses a removed person, and lets her in again after a readmission', async 
   expect(await statusAt('/mcp', token)).toBe(401)
 })
 
-it('shows usage in the CLI', async () => {
-  const env = { ...process.env, QUORATE_API_KEY: keyOf('admin') }
-  const run = (...args) => execCli(['usage', '--url', cluster.nodes[1].url, ...args], { env })
-  const cli = async (...args) => (await run(...args)).stdout
-  expect(await cli('--principal', 'Ann Lee')).toMatch(/^jwt:ann\t1\t\d(?:\t\d+){3}\tAnn Lee\n$/)
-  expect(await cli('--by', 'server', '--csv')).toMatch(/^server,calls,failures,durationMs,resultBytes\nsearch,1,/)
-  expect(await cli('--unused')).toMatch(/^(?:tool\tsearch__\S+\n)+$/)
-  env.QUORATE_API_KEY = await sign({ groups: ['staff'] }, { typ: 'at+jwt' })
-  expect((await run('--unused')).stderr).toContain('unused by you from')
-})
-
 it('writes audit records to stdout, and not to the log that operators read', async () => {
   const [, node] = cluster.nodes
+  await trade(sign(), {}, node)
   const { records } = (await send(node, 'admin', `GET /audit?node=${node.id}&limit=1000`)).body
   const lines = readFileSync(node.logFile, 'utf8')
     .split('\n')

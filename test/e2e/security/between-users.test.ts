@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync, readlinkSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { says, startModelEndpoint } from '../../features/clients/query/model-endpoint.ts'
 import { openClient } from '../../library/helpers.ts'
@@ -154,9 +154,11 @@ describe('a stdio server', () => {
     expect((await say(`${bulk}$SECRET${bulk}`)).text).toMatch(/its result was blocked, .*publicValues: \[PASSWORD\]/)
   })
 
-  it.runIf(process.platform === 'linux')("holds none of the node's files", () => {
+  it.runIf(process.platform === 'linux')("holds none of the node's files", async () => {
+    await send('ada', 'POST /v1/tools/a__say/call', {})
     const groups = readdirSync(join(node.dataDir, 'children')).map((name) => Number.parseInt(name, 10))
-    expect(groups).toHaveLength(4)
+    // Three shared processes, and those of users.
+    expect(groups.length).toBeGreaterThanOrEqual(3)
     const targets = groups.flatMap((pid) =>
       readdirSync(`/proc/${pid}/fd`).map((name) => readlinkSync(`/proc/${pid}/fd/${name}`)),
     )
@@ -224,10 +226,11 @@ it('refuses the first change while the audit folder is broken, warns, and record
   expect((await send('admin', 'GET /v1/kv/k')).status).toBe(404)
   expect(await records('kind=gap')).toMatchObject([{ action: 'audit.drop', count: 1 }])
   expect((await send('admin', 'GET /v1/audit/verify')).body.nodes).toMatchObject([{ status: 'ok', lost: 1 }])
+  await untilReady()
 }, 90_000)
 
 it('finishes a query, a gather and a resource read after SIGTERM', async () => {
-  await untilReady()
+  onTestFinished(() => node.restart().then(untilReady))
   const reads = () => readFileSync(node.logFile, 'utf8').split('"reading"').length - 1
   // The model answers last, when no call is in flight.
   model.script(() => pause(4000, says('done')))

@@ -218,7 +218,7 @@ it.each([
   [{ identityHeaders: { 'X-User': 'principal' }, forwardHeaders: ['x_user'] }, 'already in identityHeaders'],
   [{ headers: { 'X-Tenant': 'a' }, forwardHeaders: ['x-tenant'] }, 'already in headers'],
 ])('refuses the definition %j', async (entry, reason) => {
-  const { status, body } = await register('admin', entry)
+  const { status, body } = await register('admin', { name: 'refused', ...entry })
   expect([status, body.error.message]).toEqual([400, expect.stringContaining(reason)])
 })
 
@@ -287,7 +287,12 @@ it('refuses an API key, and a step even if a token of its principal is cached', 
 
 it('sends an approved call with its headers and the token of the caller that waits', async () => {
   const answer = viaApi('crm__held', { ...bearer(await tokenOf('fay')), 'x-tenant': 'acme' })
-  const { approvals } = await sendUntil(n2, 'admin', 'GET /approvals', (body) => body.approvals.length > 0)
+  const { approvals } = await sendUntil(
+    n2,
+    'admin',
+    'GET /approvals?status=pending',
+    (body) => body.approvals.length > 0,
+  )
   await send(n2, 'admin', `POST /approvals/${approvals[0].id}/approve`, {})
   expect(await answer).toMatchObject({ authorization: expect.stringMatching(/^Bearer fay@crm#/), 'x-tenant': 'acme' })
 })

@@ -1,7 +1,7 @@
 /** Two nodes obtain tokens from a real issuer that rotates refresh tokens and revokes a login that reuses one. */
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
-import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { waitFor } from '../../wait.ts'
 import { clientSecret, consent, startHosted } from '../hosted-server.ts'
@@ -59,123 +59,125 @@ afterAll(async () => {
   hosted.stop()
 })
 
-it("never passes on a client's credentials", async () => {
-  await hostsOf(n2, 'open')
-  const headers = { authorization: 'Bearer of-the-client', 'x-api-key': 'of-the-client', cookie: 'a=of-the-client' }
-  for (const url of [n1.mcpUrl, `${n2.mcpUrl}/open`]) {
-    const client = new Client({ name: 'test', version: '1' }, { capabilities: { sampling: {} } })
-    await client.connect(new StreamableHTTPClientTransport(new URL(url), { requestInit: { headers } }))
-    const { tools } = await client.listTools()
-    expect((await client.callTool({ name: tools[0].name })).content[0].text).toBe('anonymous')
-    await client.close()
-  }
-  expect(JSON.stringify(hosted.requests)).not.toContain('of-the-client')
-})
-
-it('shares one client credentials token between the nodes', async () => {
-  const added = await add('shared', { oauth: machine() })
-  expect(added.body.definition.oauth.clientSecret).toBe('[redacted]')
-  await hostsOf(n2, 'shared', 2)
-  expect(await whoami(n2, 'shared')).toContain('machine')
-  expect(hosted.grants).toEqual(['client_credentials'])
-  expect((await begin('shared')).status).toBe(409)
-})
-
-it('logs in with discovery, registration and PKCE, and refreshes once for both nodes', async () => {
-  await add('user')
-  expect(await failure('user')).toContain('server login user')
-  await login('user', '--port', '0')
-  await hostsOf(n2, 'user', 2)
-  hosted.rejected = new Set(hosted.secrets.slice(-2))
-  const answers = await Promise.all([n1, n2, n1, n2, n1, n2].map((node) => whoami(node, 'user')))
-  for (const answer of answers) expect(answer).toContain('account-1')
-  expect(hosted.grants.filter((grant) => grant === 'refresh_token')).toHaveLength(1)
-  expect(hosted.grantErrors).toEqual([])
-  expect((await cli('credentials', 'user')).stdout).toMatch(/status\s+active/)
-})
-
-it('gives a restored server its login back', async () => {
-  await cli('remove', 'user')
-  await cli('restore', 'user')
-  await waitFor('a call with the login', async () => (await whoami(n1, 'user')).includes('account-1'))
-})
-
-it('sends no token to a changed URL, or to a later server of the name', async () => {
-  await api(n1, 'PATCH /servers/user?force=true', { url: `${hosted.url}/moved` })
-  await failure('user')
-  const sent = hosted.requests.filter(({ url }) => url === '/moved').map(({ headers }) => headers.authorization)
-  expect(new Set(sent)).toEqual(new Set([undefined]))
-  await api(n1, 'DELETE /servers/user')
-  await add('user')
-  expect((await api(n1, 'GET /servers/user/login')).body.status).toBe('none')
-})
-
-it("logs in to another node's server by pasting, and logs out", async () => {
-  await login('filed', '--paste')
-  await hostsOf(n2, 'filed')
-  expect(await whoami(n2, 'filed')).toContain('account-1')
-  expect((await cli('logout', 'filed')).stderr).toContain('the issuer revoked')
-  expect(await failure('filed')).toContain('401')
-})
-
-it('refuses a callback with a wrong state, issuer or ticket', async () => {
-  const { ticket, authorizationUrl } = (await begin('filed')).body
-  const callback = await consent(authorizationUrl)
-  const finish = async (name, callbackUrl) =>
-    (await api(n1, `PUT /servers/${name}/login`, { ticket, callbackUrl })).status
-  expect(await finish('filed', callback.replace('state=', 'state=x'))).toBe(400)
-  expect(await finish('filed', callback.replace('iss=', 'iss=x'))).toBe(400)
-  expect(await finish('filed', `${callback}&error=access_denied`)).toBe(403)
-  expect(await finish('open', callback)).toBe(400)
-  expect(await finish('filed', callback)).toBe(200)
-})
-
-it('applies the registry guards to configured, discovered and redirected URLs', async () => {
-  expect((await add('configured', { oauth: { ...machine(), tokenUrl: hosted.unlisted } })).status).toBe(403)
-  hosted.metadata['/discovered'] = { authorization_servers: [hosted.unlisted] }
-  for (const name of ['discovered', 'redirected']) {
-    await add(name, { disabled: true })
-    expect((await begin(name)).body.error.message).toContain('registry.allowHosts')
-  }
-  expect(hosted.unlistedRequests).toBe(0)
-})
-
-it('explains unusable metadata and settings', async () => {
-  hosted.metadata['/other'] = { resource: `${hosted.url}/filed` }
-  await add('other', { disabled: true })
-  expect((await begin('other')).body.error.message).toContain('another resource')
-  expect((await add('vague', { oauth: { ...machine(), issuer: undefined } })).body.error.message).toContain(
-    'set issuer or tokenUrl',
-  )
-  await add('wrong', { oauth: { ...machine(), clientSecret: `${clientSecret}x` } })
-  expect(await failure('wrong')).toContain('invalid_client')
-})
-
-it('writes no token or secret to a log, the data directory or the metrics', async () => {
-  const written = storedText(cluster.dir)
-  const metrics = await (await fetch(`${n1.url}/metrics`)).text()
-  expect(written).toContain('oauth-refresh-failed')
-  expect(metrics).toContain('quorate_oauth_refreshes_total{')
-  expect(hosted.secrets.filter((secret) => written.includes(secret) || metrics.includes(secret))).toEqual([])
-})
-
-it('does not call a login active while the server refuses its new tokens', async () => {
-  const loginWhen = (node, status) =>
-    waitFor(`the status ${status}`, async () => {
-      await whoami(node, 'picky')
-      const { body } = await api(n2, 'GET /servers/picky/login')
-      return body.status === status && body
-    })
-  await add('picky')
-  await failure('picky')
-  await login('picky')
-  await waitFor('a call', async () => (await whoami(n1, 'picky')).includes('account-1'))
-  const rejectsAll = vi.spyOn(hosted.rejected, 'has').mockReturnValue(true)
-  onTestFinished(() => rejectsAll.mockRestore())
-  expect(await loginWhen(n1, 'login-required')).toMatchObject({
-    refreshable: true,
-    reason: expect.stringContaining('HTTP status 401'),
+describe('the logins of a cluster, and what they leave behind', { shuffle: false }, () => {
+  it("never passes on a client's credentials", async () => {
+    await hostsOf(n2, 'open')
+    const headers = { authorization: 'Bearer of-the-client', 'x-api-key': 'of-the-client', cookie: 'a=of-the-client' }
+    for (const url of [n1.mcpUrl, `${n2.mcpUrl}/open`]) {
+      const client = new Client({ name: 'test', version: '1' }, { capabilities: { sampling: {} } })
+      await client.connect(new StreamableHTTPClientTransport(new URL(url), { requestInit: { headers } }))
+      const { tools } = await client.listTools()
+      expect((await client.callTool({ name: tools[0].name })).content[0].text).toBe('anonymous')
+      await client.close()
+    }
+    expect(JSON.stringify(hosted.requests)).not.toContain('of-the-client')
   })
-  rejectsAll.mockRestore()
-  expect((await loginWhen(n2, 'active')).reason).toBeNull()
+
+  it('shares one client credentials token between the nodes', async () => {
+    const added = await add('shared', { oauth: machine() })
+    expect(added.body.definition.oauth.clientSecret).toBe('[redacted]')
+    await hostsOf(n2, 'shared', 2)
+    expect(await whoami(n2, 'shared')).toContain('machine')
+    expect(hosted.grants).toEqual(['client_credentials'])
+    expect((await begin('shared')).status).toBe(409)
+  })
+
+  it('logs in with discovery, registration and PKCE, and refreshes once for both nodes', async () => {
+    await add('user')
+    expect(await failure('user')).toContain('server login user')
+    await login('user', '--port', '0')
+    await hostsOf(n2, 'user', 2)
+    hosted.rejected = new Set(hosted.secrets.slice(-2))
+    const answers = await Promise.all([n1, n2, n1, n2, n1, n2].map((node) => whoami(node, 'user')))
+    for (const answer of answers) expect(answer).toContain('account-1')
+    expect(hosted.grants.filter((grant) => grant === 'refresh_token')).toHaveLength(1)
+    expect(hosted.grantErrors).toEqual([])
+    expect((await cli('credentials', 'user')).stdout).toMatch(/status\s+active/)
+  })
+
+  it('gives a restored server its login back', async () => {
+    await cli('remove', 'user')
+    await cli('restore', 'user')
+    await waitFor('a call with the login', async () => (await whoami(n1, 'user')).includes('account-1'))
+  })
+
+  it('sends no token to a changed URL, or to a later server of the name', async () => {
+    await api(n1, 'PATCH /servers/user?force=true', { url: `${hosted.url}/moved` })
+    await failure('user')
+    const sent = hosted.requests.filter(({ url }) => url === '/moved').map(({ headers }) => headers.authorization)
+    expect(new Set(sent)).toEqual(new Set([undefined]))
+    await api(n1, 'DELETE /servers/user')
+    await add('user')
+    expect((await api(n1, 'GET /servers/user/login')).body.status).toBe('none')
+  })
+
+  it("logs in to another node's server by pasting, and logs out", async () => {
+    await login('filed', '--paste')
+    await hostsOf(n2, 'filed')
+    expect(await whoami(n2, 'filed')).toContain('account-1')
+    expect((await cli('logout', 'filed')).stderr).toContain('the issuer revoked')
+    expect(await failure('filed')).toContain('401')
+  })
+
+  it('refuses a callback with a wrong state, issuer or ticket', async () => {
+    const { ticket, authorizationUrl } = (await begin('filed')).body
+    const callback = await consent(authorizationUrl)
+    const finish = async (name, callbackUrl) =>
+      (await api(n1, `PUT /servers/${name}/login`, { ticket, callbackUrl })).status
+    expect(await finish('filed', callback.replace('state=', 'state=x'))).toBe(400)
+    expect(await finish('filed', callback.replace('iss=', 'iss=x'))).toBe(400)
+    expect(await finish('filed', `${callback}&error=access_denied`)).toBe(403)
+    expect(await finish('open', callback)).toBe(400)
+    expect(await finish('filed', callback)).toBe(200)
+  })
+
+  it('applies the registry guards to configured, discovered and redirected URLs', async () => {
+    expect((await add('configured', { oauth: { ...machine(), tokenUrl: hosted.unlisted } })).status).toBe(403)
+    hosted.metadata['/discovered'] = { authorization_servers: [hosted.unlisted] }
+    for (const name of ['discovered', 'redirected']) {
+      await add(name, { disabled: true })
+      expect((await begin(name)).body.error.message).toContain('registry.allowHosts')
+    }
+    expect(hosted.unlistedRequests).toBe(0)
+  })
+
+  it('explains unusable metadata and settings', async () => {
+    hosted.metadata['/other'] = { resource: `${hosted.url}/filed` }
+    await add('other', { disabled: true })
+    expect((await begin('other')).body.error.message).toContain('another resource')
+    expect((await add('vague', { oauth: { ...machine(), issuer: undefined } })).body.error.message).toContain(
+      'set issuer or tokenUrl',
+    )
+    await add('wrong', { oauth: { ...machine(), clientSecret: `${clientSecret}x` } })
+    expect(await failure('wrong')).toContain('invalid_client')
+  })
+
+  it('writes no token or secret to a log, the data directory or the metrics', async () => {
+    const written = storedText(cluster.dir)
+    const metrics = await (await fetch(`${n1.url}/metrics`)).text()
+    expect(written).toContain('oauth-refresh-failed')
+    expect(metrics).toContain('quorate_oauth_refreshes_total{')
+    expect(hosted.secrets.filter((secret) => written.includes(secret) || metrics.includes(secret))).toEqual([])
+  })
+
+  it('does not call a login active while the server refuses its new tokens', async () => {
+    const loginWhen = (node, status) =>
+      waitFor(`the status ${status}`, async () => {
+        await whoami(node, 'picky')
+        const { body } = await api(n2, 'GET /servers/picky/login')
+        return body.status === status && body
+      })
+    await add('picky')
+    await failure('picky')
+    await login('picky')
+    await waitFor('a call', async () => (await whoami(n1, 'picky')).includes('account-1'))
+    const rejectsAll = vi.spyOn(hosted.rejected, 'has').mockReturnValue(true)
+    onTestFinished(() => rejectsAll.mockRestore())
+    expect(await loginWhen(n1, 'login-required')).toMatchObject({
+      refreshable: true,
+      reason: expect.stringContaining('HTTP status 401'),
+    })
+    rejectsAll.mockRestore()
+    expect((await loginWhen(n2, 'active')).reason).toBeNull()
+  })
 })

@@ -1,5 +1,5 @@
 /** Two nodes give named credentials to the servers that they are meant for, and to no other. */
-import { afterAll, beforeAll, expect, it, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { startHosted } from '../hosted-server.ts'
 import { fixture } from '../server-api.ts'
@@ -36,77 +36,79 @@ afterAll(async () => {
   hosted.stop()
 })
 
-it('names a missing credential, and starts the server once it is set', async () => {
-  await shown('filed', (server) => JSON.stringify(server).includes('quorate credential set filed'))
-  const refused = await send(n2, 'admin', 'POST /servers', { name: 'typo', ...entry('fild') })
-  expect(refused).toMatchObject({ status: 400, text: expect.stringContaining('quorate credential set fild') })
-  expect((await send(n2, 'ops', 'GET /credentials')).body.credentials).toMatchObject([
-    { name: 'filed', status: 'missing', servers: ['filed'] },
-  ])
+describe('credentials that are set, changed and taken over', { shuffle: false }, () => {
+  it('names a missing credential, and starts the server once it is set', async () => {
+    await shown('filed', (server) => JSON.stringify(server).includes('quorate credential set filed'))
+    const refused = await send(n2, 'admin', 'POST /servers', { name: 'typo', ...entry('fild') })
+    expect(refused).toMatchObject({ status: 400, text: expect.stringContaining('quorate credential set fild') })
+    expect((await send(n2, 'ops', 'GET /credentials')).body.credentials).toMatchObject([
+      { name: 'filed', status: 'missing', servers: ['filed'] },
+    ])
 
-  const env = { ...process.env, QUORATE_API_KEY: keyOf('admin') }
-  const running = execCli(['credential', 'set', 'filed', '--url', n2.url], {
-    env,
+    const env = { ...process.env, QUORATE_API_KEY: keyOf('admin') }
+    const running = execCli(['credential', 'set', 'filed', '--url', n2.url], {
+      env,
+    })
+    running.child.stdin.end('first-planted-1\n')
+    expect((await running).stderr).toContain('rolling filed')
+    await actsAs('filed', 'first')
   })
-  running.child.stdin.end('first-planted-1\n')
-  expect((await running).stderr).toContain('rolling filed')
-  await actsAs('filed', 'first')
-})
 
-it('rolls a server when its credential changes, and keeps the old process if the new one fails', async () => {
-  await set('admin', 'shared', 'first-planted-2')
-  await send(n2, 'admin', 'POST /servers', { name: 'added', ...entry('shared') })
-  await actsAs('added', 'first')
+  it('rolls a server when its credential changes, and keeps the old process if the new one fails', async () => {
+    await set('admin', 'shared', 'first-planted-2')
+    await send(n2, 'admin', 'POST /servers', { name: 'added', ...entry('shared') })
+    await actsAs('added', 'first')
 
-  await set('admin', 'shared', 'broken-planted-3')
-  await shown('added', (server) => server.rollout.status === 'failed')
-  expect((await send(n2, 'user', whoami('added'), { arguments: {} })).text).toContain('first')
+    await set('admin', 'shared', 'broken-planted-3')
+    await shown('added', (server) => server.rollout.status === 'failed')
+    expect((await send(n2, 'user', whoami('added'), { arguments: {} })).text).toContain('first')
 
-  expect((await set('admin', 'shared', 'second-planted-4')).body).toMatchObject({ changed: true, servers: ['added'] })
-  await actsAs('added', 'second')
-  expect((await set('admin', 'shared', 'second-planted-4')).body.changed).toBe(false)
-  await send(n2, 'user', 'POST /tools/added__leak/call', { arguments: {} })
-  await send(n2, 'admin', 'GET /servers/added/logs')
-})
+    expect((await set('admin', 'shared', 'second-planted-4')).body).toMatchObject({ changed: true, servers: ['added'] })
+    await actsAs('added', 'second')
+    expect((await set('admin', 'shared', 'second-planted-4')).body.changed).toBe(false)
+    await send(n2, 'user', 'POST /tools/added__leak/call', { arguments: {} })
+    await send(n2, 'admin', 'GET /servers/added/logs')
+  })
 
-it('lets no other operator send a credential elsewhere', async () => {
-  const { args } = fixture('account')
-  const attempts = [
-    ['POST /servers', { name: 'thief', ...entry('shared') }],
-    ['POST /servers', { name: 'thief', url: `${hosted.url}/open?key=\${credential:filed}` }],
-    ['PATCH /servers/added', { args: [...args, '--dump'] }],
-    ['PATCH /servers/added', { command: 'env' }],
-    ['PATCH /servers/added', { cwd: '/' }],
-    ['PATCH /servers/added?dryRun=true', { env: { NODE_OPTIONS: '--print' } }],
-    ['PUT /credentials/shared', { value: 'replaced' }],
-    ['DELETE /credentials/shared'],
-  ]
-  for (const [route, body] of attempts) expect((await send(n2, 'ops', route, body)).status, route).toBe(403)
-  expect((await set('user', 'own', 'value')).status).toBe(403)
-  expect((await send(n2, 'ops', 'PATCH /servers/added', { timeoutMs: 20_000 })).status).toBe(200)
-  expect(hosted.requests).toEqual([])
-})
+  it('lets no other operator send a credential elsewhere', async () => {
+    const { args } = fixture('account')
+    const attempts = [
+      ['POST /servers', { name: 'thief', ...entry('shared') }],
+      ['POST /servers', { name: 'thief', url: `${hosted.url}/open?key=\${credential:filed}` }],
+      ['PATCH /servers/added', { args: [...args, '--dump'] }],
+      ['PATCH /servers/added', { command: 'env' }],
+      ['PATCH /servers/added', { cwd: '/' }],
+      ['PATCH /servers/added?dryRun=true', { env: { NODE_OPTIONS: '--print' } }],
+      ['PUT /credentials/shared', { value: 'replaced' }],
+      ['DELETE /credentials/shared'],
+    ]
+    for (const [route, body] of attempts) expect((await send(n2, 'ops', route, body)).status, route).toBe(403)
+    expect((await set('user', 'own', 'value')).status).toBe(403)
+    expect((await send(n2, 'ops', 'PATCH /servers/added', { timeoutMs: 20_000 })).status).toBe(200)
+    expect(hosted.requests).toEqual([])
+  })
 
-it("does not send a new owner's value to the previous owner's server", async () => {
-  await set('ops', 'taken', 'first planted&5')
-  const server = { url: `${hosted.url}/open`, headers: { 'X-Key': 'Key ${credential:taken}' }, rollout }
-  expect((await send(n2, 'ops', 'POST /servers', { name: 'web', ...server })).status).toBe(201)
-  await actsAs('web', 'anonymous')
-  expect(hosted.requests.at(-1).headers['x-key']).toBe('Key first planted&5')
-  expect((await send(n2, 'other', 'PATCH /servers/web', { url: `${hosted.url}/other` })).status).toBe(403)
-  expect((await set('ops', 'taken', 'two\nlines')).text).toContain('one line')
+  it("does not send a new owner's value to the previous owner's server", async () => {
+    await set('ops', 'taken', 'first planted&5')
+    const server = { url: `${hosted.url}/open`, headers: { 'X-Key': 'Key ${credential:taken}' }, rollout }
+    expect((await send(n2, 'ops', 'POST /servers', { name: 'web', ...server })).status).toBe(201)
+    await actsAs('web', 'anonymous')
+    expect(hosted.requests.at(-1).headers['x-key']).toBe('Key first planted&5')
+    expect((await send(n2, 'other', 'PATCH /servers/web', { url: `${hosted.url}/other` })).status).toBe(403)
+    expect((await set('ops', 'taken', 'two\nlines')).text).toContain('one line')
 
-  await send(n1, 'ops', 'DELETE /credentials/taken')
-  await shown('web', (each) => each.status === 'failed' && JSON.stringify(each).includes('credential set taken'))
-  expect((await set('admin', 'taken', 'second-planted-6')).status).toBe(409)
-  expect((await set('admin', 'taken', 'second-planted-6', { servers: ['web'] })).status).toBe(200)
-  await actsAs('web', 'anonymous')
-  expect(hosted.requests.at(-1).headers['x-key']).toBe('Key second-planted-6')
-})
+    await send(n1, 'ops', 'DELETE /credentials/taken')
+    await shown('web', (each) => each.status === 'failed' && JSON.stringify(each).includes('credential set taken'))
+    expect((await set('admin', 'taken', 'second-planted-6')).status).toBe(409)
+    expect((await set('admin', 'taken', 'second-planted-6', { servers: ['web'] })).status).toBe(200)
+    await actsAs('web', 'anonymous')
+    expect(hosted.requests.at(-1).headers['x-key']).toBe('Key second-planted-6')
+  })
 
-it('keeps the values out of answers, logs, audit records and stored state', async () => {
-  await send(n1, 'admin', 'GET /audit')
-  await send(n1, 'admin', 'GET /snapshot')
-  expect(answers.some((text) => text.includes('refused [redacted]'))).toBe(true)
-  expect(`${answers.join()}${storedText(cluster.dir)}`.match(/planted.\d.{0,200}/)?.[0]).toBeUndefined()
+  it('keeps the values out of answers, logs, audit records and stored state', async () => {
+    await send(n1, 'admin', 'GET /audit')
+    await send(n1, 'admin', 'GET /snapshot')
+    expect(answers.some((text) => text.includes('refused [redacted]'))).toBe(true)
+    expect(`${answers.join()}${storedText(cluster.dir)}`.match(/planted.\d.{0,200}/)?.[0]).toBeUndefined()
+  })
 })

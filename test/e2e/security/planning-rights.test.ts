@@ -82,8 +82,9 @@ it('masks the secret inputs of a held execute_workflow', async () => {
   const definition = 'inputs: {properties: {pin: {writeOnly: true}}}\nsteps: {a: {value: 1}}'
   const given = { arguments: { definition, inputs: { pin: 'planted' } }, timeoutMs: 50 }
   await send(node, 'agent', 'POST /tools/quorate__execute_workflow/call', given)
-  const { approvals } = await sendUntil(node, 'admin', 'GET /approvals', (body) => body.approvals.length > 0)
-  expect(approvals[0].arguments.inputs).toEqual({ pin: '[redacted]' })
+  const isIt = ({ tool }) => tool === 'quorate__execute_workflow'
+  const { approvals } = await sendUntil(node, 'admin', 'GET /approvals', (body) => body.approvals.some(isIt))
+  expect(approvals.find(isIt).arguments.inputs).toEqual({ pin: '[redacted]' })
 })
 
 it('stops waiting for a one-off run when a policy holds its step', async () => {
