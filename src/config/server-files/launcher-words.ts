@@ -25,9 +25,11 @@ export function launcherWords(launch: Launch, settings: Settings): string[] {
   let program: string | undefined
 
   for (let word = rest.shift(); word !== undefined; word = rest.shift()) {
+    if (word === '--') continue
     const ownExtras = extrasIn(word, launch)
     if (ownExtras !== null || (source !== undefined && !word.startsWith('-'))) {
-      if (ownExtras === null) program = word
+      // PyPI reads my_notes and my-notes as one package, but they are different names of a program.
+      if (ownExtras === null || (word !== identifier && /^[\w.-]+$/.test(word))) program = word
       extras ||= ownExtras ?? ''
       // The words that follow are the server's own.
       break

@@ -18,7 +18,7 @@ const variableShape = {
   value: scalar.optional(),
   default: scalar.optional(),
   format: z.string().optional(),
-  choices: z.array(scalar).optional(),
+  choices: z.array(scalar).optional().catch(undefined),
   isRequired: z.boolean().optional(),
   isSecret: z.boolean().optional(),
 }

@@ -22,10 +22,10 @@ export class Values {
   }
 
   /** `isFlag` tells which options take no value. A file does not say so, except by calling one a boolean. */
-  arguments(list: readonly Input[], isFlag: (name: string) => boolean = () => false): string[] {
+  arguments(list: readonly Input[], isFlag: (option: Input) => boolean = () => false): string[] {
     return list.flatMap((each) => {
       const key = each.type === 'named' ? each.name.replace(/^-+/, '') : (each.valueHint ?? each.name)
-      const wordsOf = (): string[] => this.#wordsOf(each, key, isFlag(each.name))
+      const wordsOf = (): string[] => this.#wordsOf(each, key, isFlag(each))
       if (!each.isRepeated) return wordsOf()
       const words = Array.from({ length: this.#repeatsOf(each, key) }, (_, at) => {
         this.#repeat = at
@@ -41,9 +41,9 @@ export class Values {
     const isBoolean = each.format === 'boolean'
     const written = each.value ?? each.default
     const isSwitch = isFlag ? /^(?:true|false)$/i.test(written ?? 'true') : isBoolean && each.value === undefined
-    const isOn = each.isRequired === true || !isBoolean
+    const isOn = each.isRequired ?? !isBoolean
     const value = this.#resolve(isSwitch ? { ...(isOn && { default: 'true' }), ...each, format: 'boolean' } : each, key)
-    if (value === undefined || (isSwitch && this.settings.booleanOf(key, value) === 'false')) return []
+    if (value === undefined || (isSwitch && this.settings.booleanOf(key, value || 'false') === 'false')) return []
     const name = this.settings.literal(each.name)
     return isSwitch || value === '' ? [name] : [name, value]
   }
@@ -96,8 +96,10 @@ export class Values {
    * leaves the input out. It also records each setting, so that missing ones are reported.
    */
   #valueOf(each: Partial<Input>, name: string, flag?: string): string | undefined {
-    const { description, isRequired, isSecret, format, choices, variables: declared = {} } = each
+    const { description, isRequired, isSecret, format, variables: declared = {} } = each
     const template = each.value ?? each.default
+    // A server whose default is a digit may not understand `true`.
+    const choices = each.choices ?? (format === 'boolean' && /^[01]$/.test(template ?? '') ? ['0', '1'] : [])
     const setting = { name, flag, description, isRequired, isSecret, format, choices }
     const own = (key: string): string | undefined =>
       this.settings.given(key).length > 0 ? '' : (declared[key]?.value ?? declared[key]?.default)

@@ -8,7 +8,7 @@ import type { ListenSettings } from '../../model/server/listen.ts'
 import { isObject } from '../../std/is-object.ts'
 import { containerEntry, containerNote, isDockerFlag } from './container.ts'
 import { launcherWords } from './launcher-words.ts'
-import { serverJson, type Package, type Remote, type ServerJson } from './server-json-schema.ts'
+import { serverJson, type Input, type Package, type Remote, type ServerJson } from './server-json-schema.ts'
 import { Values } from './server-json-values.ts'
 import { flagText, type Settings, type Translation } from './settings.ts'
 
@@ -128,8 +128,11 @@ function packageEntry(given: Package, version: string, values: Values): Record<s
   const isStdio = given.transport.type === 'stdio'
   if (!isStdio) values.require(given.transport.url)
   const launcher = isNpm ? 'npx' : 'uvx'
-  // An unknown option without a value must not be dropped as if it were an optional input.
-  const isFlag = (name: string): boolean => (launcherOptionOf(launcher, name) ?? 'flag') === 'flag'
+  const isFlag = (option: Input): boolean => {
+    const kind = launcherOptionOf(launcher, option.name)
+    // An unknown switch, such as --read-only, must not be dropped as if it were an optional input.
+    return kind === null ? !describesValue(option) : kind === 'flag'
+  }
   const runtimeWords = [
     ...(isPublic ? [] : [`${isNpm ? '--registry' : '--default-index'}=${settings.literal(registry)}`]),
     ...values.arguments(given.runtimeArguments, isFlag).filter((word) => word !== launcher),
@@ -138,6 +141,10 @@ function packageEntry(given: Package, version: string, values: Values): Record<s
   const args = launcherWords({ launcher, identifier, version, runtimeWords, packageWords }, settings)
   const env = values.named(given.environmentVariables, (name) => flagText('-e', `${name}=VALUE`))
   return { command: launcher, args, env, ...(!isStdio && { listen: listenOf(given, values) }) }
+}
+
+function describesValue({ format = 'boolean', valueHint, choices, isSecret }: Input): boolean {
+  return format !== 'boolean' || valueHint !== undefined || choices !== undefined || isSecret === true
 }
 
 /** The URL of a package may refer to its arguments and variables, so those must be resolved first. */
@@ -164,7 +171,9 @@ function imageEntry(given: Package, values: Values, provided: readonly string[])
   const hasHost = /^(?:[^/]*[.:][^/]*|localhost)\//.test(identifier)
   const prefix = hasHost || host === '' || /(?:^|\.)docker\.(?:io|com)$/.test(host) ? '' : `${host}/`
   const tag = /[:@][^/]*$/.test(identifier) || !version ? '' : `${version.startsWith('sha256:') ? '@' : ':'}${version}`
-  const options = values.arguments(given.runtimeArguments, isDockerFlag).filter((word) => word !== identifier)
+  const options = values
+    .arguments(given.runtimeArguments, ({ name }) => isDockerFlag(name))
+    .filter((word) => word !== identifier)
   const env = values.named(given.environmentVariables, (name) => flagText('-e', `${name}=VALUE`))
   const args = values.arguments(given.packageArguments)
   return containerEntry({ image: prefix + identifier + tag, options, env, provided, args }, values.settings)

@@ -25,7 +25,7 @@ export type Declared = {
   readonly name: string
   readonly defaults?: readonly string[] | undefined
   readonly isBoolean?: boolean | undefined
-  /** The only values that the user may give. */
+  /** The only values that the user may give. A boolean takes them besides `true` and `false`. */
   readonly choices?: readonly string[] | undefined
   /** How the command line gives it. Default: with `--input`. */
   readonly flag?: string | undefined
@@ -85,9 +85,9 @@ export class Settings {
 
   #checked(name: string, value: string, { isBoolean, choices = [] }: Omit<Declared, 'name'>): string {
     // Only the node knows the value of a reference.
-    if (value.includes('${')) return value
+    if (value.includes('${') || choices.includes(value)) return value
     if (isBoolean) return this.booleanOf(name, value)
-    if (choices.length === 0 || choices.includes(value)) return value
+    if (choices.length === 0) return value
     throw this.invalid(`${name} must be one of ${choices.join(', ')}`)
   }
 

@@ -85,9 +85,20 @@ const uvxRoles: Roles = {
 
 export type Launcher = 'npx' | 'uvx'
 
+/** Options that only a plain command can have. The tables above refuse them, without saying which take a value. */
+const plainRoles: Record<Launcher, Roles> = {
+  npx: roles('plain=', '-c --call -w --workspace --prefix'),
+  uvx: {
+    ...roles('plain', '--managed-python --no-managed-python --offline --no-binary --no-build-isolation --lfs'),
+    ...roles('plain=', '--env-file --directory --project --python-preference --python-platform'),
+    ...roles('plain=', '--with-requirements --with-editable -b --build-constraints -C --config-setting'),
+    ...roles('plain=', '--no-binary-package --no-build-package --exclude-newer-package --fork-strategy'),
+  },
+}
+
 /** What follows an option: nothing, the package to install, or another value. Null for an unknown option. */
 export function launcherOptionOf(launcher: Launcher, name: string): 'flag' | 'package' | 'value' | null {
-  const role = roleOf(name, launcher === 'npx' ? npxRoles : uvxRoles)
+  const role = roleOf(name, { ...(launcher === 'npx' ? npxRoles : uvxRoles), ...plainRoles[launcher] })
   if (role === undefined) return null
   return role === 'spec=' ? 'package' : role.endsWith('=') ? 'value' : 'flag'
 }
