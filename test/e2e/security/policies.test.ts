@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { waitFor } from '../../wait.ts'
 import { fixture } from '../mcp-client.ts'
@@ -162,6 +162,18 @@ describe('denials', () => {
     expect(executions('bytes')[0]).toContain('"a":1,"a":2')
   })
 
+  it('stay in force when a reload is refused, which names the line', async () => {
+    const typo = { name: 'typo', tools: ['*'], when: 'argument.x', deny: 'No' }
+    const restore = editConfig(n1, (config) => Object.assign(config, { policies: [typo] }))
+    onTestFinished(async () => {
+      restore()
+      await send(n1, 'admin', 'POST /config/reload', {})
+    })
+    const { body } = await send(n1, 'admin', 'POST /config/reload', {})
+    expect(body.error.message).toMatch(/:\d+: policies\[0\]\.when: policy "typo"/)
+    expect((await call(n1, 'pay__refund', { amount: 5000 })).status).toBe(403)
+  })
+
   it('are explained without a call', async () => {
     const words = ['policy', 'test', 'pay__refund', '--args', '{"id":"dry","amount":5000}', '--principal', 'agent']
     const { stdout } = await cli('viewer', ...words)
@@ -198,6 +210,15 @@ describe('approvals', () => {
     expect(executions('held')).toHaveLength(1)
     expect(await held('pay__refund', given)).not.toBe(id)
     expect(storedText(cluster.dir)).not.toContain('planted-argument')
+  })
+
+  it('never come from the caller, even one with the role', async () => {
+    const id = await held('pay__refund', { id: 'own', amount: 200 }, {}, 'clerk')
+    expect((await decide('clerk', id)).body.error.message).toContain('nobody may approve their own call')
+    expect(executions('own')).toEqual([])
+    await decide('boss', id)
+    await statusIs(id, 'executed')
+    expect(executions('own')).toHaveLength(1)
   })
 
   it('run a call whose client has left, and keep a large answer for its key', async () => {

@@ -168,6 +168,19 @@ describe('isolation: principal', () => {
     expect(await other('own__hidden')).toContain('Unknown tool')
   })
 
+  it('tells each client once that its process has crashed', async () => {
+    await add('crashing', { ...notebook, isolation: 'principal' })
+    const calls = [overHttp(n1, 'ada'), stateless(n2, 'ada'), await editor(n3, 'ada')]
+    for (const call of calls) await call('crashing__count')
+    const { pid } = await calls[0]('crashing__count')
+    process.kill(pid, 'SIGKILL')
+    await waitFor('its end', () => !isAlive(pid))
+    for (const [index, call] of calls.entries()) {
+      expect(await call('crashing__count')).toContain("lost this session's state")
+      expect(await call('crashing__count')).toMatchObject({ count: index + 1 })
+    }
+  })
+
   it('ends the process of a revoked key, and gives a new key of that name its own', async () => {
     const create = async () => (await send(n1, 'admin', 'POST /keys', { name: 'temp', roles: ['client'] })).body.key
     const { pid } = await overHttp(n1, await create())('own__count')
