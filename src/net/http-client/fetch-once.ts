@@ -1,7 +1,8 @@
 import type { LookupFunction } from 'node:net'
-import { interceptors } from 'undici'
+import { errors, type Dispatcher } from 'undici'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { AddressGuard } from '../../std/os/address-guard.ts'
+import { Decompressor } from './decompressor.ts'
 import { openPool } from './http-pool.ts'
 import { presenting, type ClientTls } from './trust.ts'
 import { proxyAdvice, proxyRefusal } from './proxy-advice.ts'
@@ -35,17 +36,15 @@ export async function fetchOnce(url: string | URL, request: SingleRequest): Prom
   for (const each of [timeout, signal]) each?.addEventListener('abort', abort)
   try {
     signal?.throwIfAborted()
-    const response = await pool
-      .compose(interceptors.decompress({ maxSize: bytesMax, skipErrorResponses: false }))
-      .request({
-        origin,
-        path: pathname + search,
-        method: body === undefined ? 'GET' : 'POST',
-        headers: { accept: 'application/json', ...headers, 'user-agent': 'quorate' },
-        body: body?.toString() ?? null,
-      })
+    const response = await pool.request({
+      origin,
+      path: pathname + search,
+      method: body === undefined ? 'GET' : 'POST',
+      headers: { accept: 'application/json', ...headers, 'user-agent': 'quorate' },
+      body: body?.toString() ?? null,
+    })
     response.body.on('error', () => {})
-    return new Response(skipsBody ? null : (await response.body.text()) || null, {
+    return new Response(skipsBody ? null : (await textOf(response, bytesMax)) || null, {
       status: response.statusCode,
       headers: Object.entries(response.headers).map(([name, value]): [string, string] => [name, String(value)]),
     })
@@ -63,6 +62,28 @@ export async function fetchOnce(url: string | URL, request: SingleRequest): Prom
     for (const each of [timeout, signal]) each?.removeEventListener('abort', abort)
     await pool.destroy()
   }
+}
+
+/** A server may compress its response unasked, and may name an encoding for a body that is empty. */
+async function textOf({ headers, body }: Dispatcher.ResponseData, bytesMax: number): Promise<string> {
+  const { promise, resolve, reject } = Promise.withResolvers<void>()
+  const chunks: Buffer[] = []
+  let bytes = 0
+  const events = {
+    data(chunk: Buffer): void {
+      bytes += chunk.length
+      if (bytes > bytesMax) reject(new errors.ResponseExceededMaxSizeError())
+      else chunks.push(chunk)
+    },
+    drained: (): void => {},
+    failed: (): void => reject(new Error('the body cannot be decompressed')),
+  }
+  const decompressor = Decompressor.of(headers['content-encoding'] ?? '', events, true)
+  if (decompressor === null) return body.text()
+  decompressor.write(Buffer.from(await body.arrayBuffer()))
+  decompressor.end(resolve)
+  await promise.finally(() => decompressor.destroy())
+  return new TextDecoder().decode(Buffer.concat(chunks))
 }
 
 export type SingleRequest = {

@@ -2,7 +2,7 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import { ChunkBuffer } from '../../../std/chunk-buffer.ts'
 import { firstValue, mediaType, type Body } from '../http/http-body.ts'
-import { undecodedEncoding } from '../http/http-decompressor.ts'
+import { undecodedEncoding } from '../../../net/http-client/decompressor.ts'
 import { readOffThread } from './body-thread.ts'
 import type { LargeBody } from './large-body.ts'
 import type { BodyValue, Masking } from './masked-values.ts'
