@@ -220,7 +220,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     ...wireCredentials(parts),
     rights,
     toolPins: wirePinning(parts),
-    notifyStream: wireModernMcp(parts),
+    ...wireModernMcp(parts),
   }
   await checkOwnAddress(parts, foundation.network, http)
   await startFeatures(parts)

@@ -1,4 +1,4 @@
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId, ServerName } from '../../model/ids.ts'
 import { jsonScalarAt, toJsonText, withJsonMember, type JsonText } from '../../std/json/json-text.ts'
 import { objectAt, patched, emptyObject, resultTypeOf } from '../protocol/modern.ts'
 import type { Outcome } from './call.ts'
@@ -21,6 +21,12 @@ export type Continuation = {
 
 /** A `subscriptions/listen` stream, to which a subscription's updates are pushed. */
 export type StreamAddress = { readonly node: NodeId; readonly id: string }
+
+/**
+ * A user's own process has changed some of its lists. `user` is a key of `callerKeys.process`, or `anonymousKey`.
+ * `lists` names them by their capabilities, such as `tools`.
+ */
+export type OwnListChange = { readonly server: ServerName; readonly user: string; readonly lists: readonly string[] }
 
 /** A subscription lapses unless its stream renews it, so a dead node leaves nothing behind. */
 export const subscriptionLeaseMs = 180_000

@@ -45,7 +45,7 @@ export type Gateway = {
   useOf(session: SessionId): 'idle' | 'listening' | 'calling'
   /** Notifies the client of the lists that changed when its session mounted or unmounted a server. */
   mountsChanged(session: SessionId): void
-  readonly modern: Pick<ModernEra, 'counters' | 'resourceUpdated'>
+  readonly modern: Pick<ModernEra, 'counters' | 'resourceUpdated' | 'ownListsChanged'>
   counters(): GatewayCounters
   /** Like `abandonSessions`, and also refuses new requests. Leaves no timer or listener behind. */
   stop(): Promise<void>

@@ -59,7 +59,10 @@ export type Launch = ConnectionCredentials &
   }
 
 /** What the connections need from the node's features. */
-export type ConnectionProviders = Pick<ServerOptions, 'toolPins' | 'notifyStream' | 'processes' | 'rights'> &
+export type ConnectionProviders = Pick<
+  ServerOptions,
+  'toolPins' | 'notifyStream' | 'announceOwnLists' | 'processes' | 'rights'
+> &
   RootsProviders & { readonly accounts?: Accounts; readonly blocksSecrets?: (server: string) => boolean }
 
 /** Where the connections get their settings, and report to. */
@@ -109,7 +112,7 @@ export class Upstreams {
   connect(launch: Launch, { stderr, ...owner }: ConnectionOwner, providers: ConnectionProviders): Connections {
     const { node, log, clock, random, version } = this.#options
     const { server, lookup, links, apiLinks, volume, confine, locate } = launch
-    const { accounts, toolPins, notifyStream, processes, rights } = providers
+    const { accounts, toolPins, notifyStream, announceOwnLists, processes, rights } = providers
     const { clients, serverRequests } = this
     const limits = this.#limitsOf(server.link.kind === 'in-process', owner.latest)
     const common = {
@@ -147,6 +150,7 @@ export class Upstreams {
       pool: this.pool,
       toolPins,
       notifyStream,
+      announceOwnLists,
       processes,
       rights,
       roots: rootsFor(server, providers),

@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
+import { anonymousKey, callerKeys } from '../../../model/identity/caller.ts'
 import type { RequestContext } from '../../../model/identity/principal.ts'
 import { subscriptionUriLengthMax } from '../../../model/session-limits.ts'
 import type { Timer } from '../../../std/clock.ts'
@@ -14,10 +15,10 @@ import {
 } from '../../../std/json/json-text.ts'
 import { TimeSlice } from '../../../std/time-slice.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
-import { subscriptionLeaseMs } from '../../calls/stateless.ts'
+import { subscriptionLeaseMs, type OwnListChange } from '../../calls/stateless.ts'
 import { notificationText } from '../../protocol/json-rpc.ts'
 import { acknowledgedMethod, emptyObject, metaKeys, objectAt, textAt, withMeta } from '../../protocol/modern.ts'
-import { emptyScope } from '../../routing/catalog.ts'
+import { emptyScope, type CatalogScope } from '../../routing/catalog.ts'
 import type { TargetCall } from '../shared/call-targets.ts'
 import type { ListDigests } from '../shared/event-ids.ts'
 import type { EraOptions } from '../shared/gateway-options.ts'
@@ -27,9 +28,9 @@ import { targetOf } from './calls.ts'
 import type { Exchange } from './exchange.ts'
 
 /**
- * One `subscriptions/listen` request. List changes come from this node's catalog. A resource subscription is a lease:
- * the server's node drops it unless this stream renews it. Each renewal checks the caller's roles again, and moves the
- * subscription if its replica is gone.
+ * One `subscriptions/listen` request. List changes come from this node's catalog, and from the caller's own processes.
+ * A resource subscription is a lease: the server's node drops it unless this stream renews it. Each renewal checks the
+ * caller's roles again, and moves the subscription if its replica is gone.
  */
 export class ListenStream {
   readonly id = randomUUID()
@@ -39,6 +40,8 @@ export class ListenStream {
   #leases: Lease[] = []
   /** Null until the acknowledgement is sent. */
   #known: ListDigests | null = null
+  /** The lists that the caller's own processes have changed, until the client is told. */
+  readonly #ownChanges = new Set<string>()
   #renewal: { readonly timer: Timer; readonly delayMs: number } | null = null
   #isRenewing = true
   #isStale = false
@@ -81,6 +84,13 @@ export class ListenStream {
     else this.#renewAfter(renewSoonMs)
   }
 
+  /** Ignores the processes of other users, and of servers that this stream's endpoint does not offer to the caller. */
+  ownListsChanged({ server, user, lists }: OwnListChange): void {
+    if (user !== (callerKeys.process(this.context) ?? anonymousKey) || !this.#lists().servers.has(server)) return
+    for (const list of lists) this.#ownChanges.add(list)
+    this.#announceLists()
+  }
+
   /** Takes a `notifications/resources/updated`. */
   resourceUpdated(from: { readonly node: NodeId; readonly server: string }, message: JsonText): void {
     const leases = this.#leases.filter(({ node, server }) => node === from.node && server === from.server)
@@ -105,12 +115,18 @@ export class ListenStream {
     const now = this.#digests()
     this.#known = now
     for (const list of this.#filter.lists)
-      if (before[list] !== now[list]) this.#send(`notifications/${list}/list_changed`, emptyObject)
+      if (before[list] !== now[list] || this.#ownChanges.has(list))
+        this.#send(`notifications/${list}/list_changed`, emptyObject)
+    this.#ownChanges.clear()
   }
 
   #digests(): ListDigests {
+    return digestLists(this.#lists())
+  }
+
+  #lists(): CatalogScope {
     const { context, scope } = this.#exchange
-    return digestLists(listsOf(this.#options.access.catalog(context), scope) ?? emptyScope)
+    return listsOf(this.#options.access.catalog(context), scope) ?? emptyScope
   }
 
   #targetsOf(uri: string): readonly TargetCall[] {

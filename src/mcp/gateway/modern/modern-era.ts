@@ -5,6 +5,7 @@ import type { OperatingError } from '../../../model/operating-error.ts'
 import { ChurningMap } from '../../../std/churning-map.ts'
 import { jsonElements, type JsonText } from '../../../std/json/json-text.ts'
 import { ignoreRefusal } from '../../calls/ignore-refusal.ts'
+import type { OwnListChange } from '../../calls/stateless.ts'
 import type { IncomingBody } from '../../protocol/client-messages.ts'
 import { rpcCodes } from '../../protocol/json-rpc.ts'
 import {
@@ -119,6 +120,10 @@ export class ModernEra {
     this.#streams.get(stream)?.resourceUpdated?.({ node: from, server }, message)
   }
 
+  ownListsChanged(change: OwnListChange): void {
+    for (const stream of this.#streams.values()) stream.ownListsChanged?.(change)
+  }
+
   /** Ends every open request, for a node that is drained or stopping. */
   abandon(): void {
     for (const stream of this.#streams.values()) stream.end()
@@ -226,7 +231,7 @@ export class ModernEra {
 
 /** A listen stream or an event stream. */
 type OpenStream = Pick<ListenStream, 'context' | 'catalogChanged' | 'end'> &
-  Partial<Pick<ListenStream, 'resourceUpdated'>>
+  Partial<Pick<ListenStream, 'resourceUpdated' | 'ownListsChanged'>>
 
 /** Removed from the protocol, or internal. Other unknown methods may be extensions. */
 const unavailableMethods =

@@ -100,7 +100,7 @@ function sessionlessKeyOf({ keepsSessionState }: Sharing, context: RequestContex
 
 /** The owner of the processes of a run with `ownSession`. It also names the record of any run's session at a URL. */
 export function runOwnerKey(context: RequestContext | undefined, run: string): string {
-  return `${callerKeyOf(context)}+run-${run}`
+  return `${callerKeyOf(context)}+${runPrefix}${run}`
 }
 
 export function sessionOwner(session: SessionId, client: ClientSession): Owner {
@@ -210,6 +210,16 @@ export function callerKeyOf(context: RequestContext | undefined): string {
   return callerKeys.process(context) ?? anonymousKey
 }
 
+/**
+ * The user whose stateless clients may list this owner's process, as `callerKeyOf` names that user. Null if no such
+ * client can.
+ */
+export function listingUserOf({ kind, key }: Owner): string | null {
+  const [user = key, suffix] = key.split('+')
+  const isOfRun = suffix?.startsWith(runPrefix) === true
+  return (kind === 'caller' || kind === 'credential') && !isOfRun ? user : null
+}
+
 /** Under `auto`, calls lease their connection within one log level, so that level is part of the key. */
 export function statelessKeyOf(
   { isInferred }: Sharing,
@@ -232,6 +242,7 @@ const everyCapability = patched(appsClientCapabilities, {
   roots: toJsonText({ listChanged: true }),
 })
 
+const runPrefix = 'run-'
 const atWorkMs = 10_000
 const briefMs = 600_000
 const accountConnectionMs = 1_800_000

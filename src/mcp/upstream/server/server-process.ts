@@ -12,9 +12,10 @@ import type { Call, Outcome } from '../../calls/call.ts'
 import { notificationText } from '../../protocol/json-rpc.ts'
 import { dependsOnState, sessionBinding, type LostStateTracker } from '../connection/lost-state.ts'
 import { listAskedBy, listingsTooLarge, type ListKind } from '../listings/listings.ts'
+import { StreamListings } from '../listings/stream-listings.ts'
 import { ConnectionLoop, type Loss as LoopLoss, type Sending } from './connection-loop.ts'
 import { LikelyClient } from './likely-client.ts'
-import { activeMs, callerKeyOf, type KnownUser, type Owner } from './owners.ts'
+import { activeMs, callerKeyOf, listingUserOf, type KnownUser, type Owner } from './owners.ts'
 import type { ServerUpstreams } from './server-upstreams.ts'
 import { SharedSessions } from './shared-sessions.ts'
 import { SingleSession } from './single-session.ts'
@@ -38,6 +39,8 @@ export class ServerProcess extends PooledProcess {
   startFailure: string | null = null
   /** Set if it is the user's own process at a personal server. */
   readonly #listings: AccountListings | null
+  /** Null if no stateless client lists it, or if the catalog announces its changes. */
+  readonly #streams: StreamListings | null
   readonly #audience: SharedSessions | SingleSession
   readonly #binding: LostStateTracker | undefined
   #isWritten = false
@@ -54,6 +57,15 @@ export class ServerProcess extends PooledProcess {
     this.owner = owner
     this.principal = account?.account.principal
     this.#listings = supplied
+    const user = supplied ? null : listingUserOf(owner)
+    this.#streams =
+      user === null
+        ? null
+        : new StreamListings({
+            clock: options.clock,
+            limits: options.limits,
+            announce: (lists) => options.announceOwnLists?.({ server: server.name, user, lists }),
+          })
     const send = (call: Call, sending: Sending): Promise<Outcome> => this.loop.call(call, sending)
     const listsChanged = (kinds: readonly ListKind[]): void => {
       listings.markStale(kinds)
@@ -173,7 +185,11 @@ export class ServerProcess extends PooledProcess {
   call(call: Call, sending: Sending): Promise<Outcome> {
     const { lists, options } = this.host
     const send = (): Promise<Outcome> => this.#send(call, sending)
-    if (call.method === 'tools/call') return this.during(send, () => lists.outdate(this.loop.connection))
+    if (call.method === 'tools/call')
+      return this.during(send, () => {
+        lists.outdate(this.loop.connection)
+        this.#streams?.callEnded()
+      })
     if (isEventStream(call))
       return openStream(this, sending.listener, (listener) => this.#send(call, { ...sending, listener }))
     const list = listAskedBy(call.method)
@@ -222,10 +238,11 @@ export class ServerProcess extends PooledProcess {
     if (mustAskAgain) this.loop.connection?.notify(notificationText('notifications/roots/list_changed'))
   }
 
-  /** Its sessions may now see other lists. */
+  /** Its clients may now see other lists. */
   relist(kinds: readonly ListKind[]): void {
     const { lists, options, isStopped } = this.host
     lists.outdate(this.loop.connection)
+    if (!isStopped) this.#streams?.changed(kinds)
     for (const session of this.sessions)
       if (!isStopped && !options.clients.pooled.has(session)) lists.changed(session, kinds)
   }
@@ -243,6 +260,7 @@ export class ServerProcess extends PooledProcess {
   protected onRemoved(): void {
     const { options, main } = this.host
     options.table.delete(this)
+    this.#streams?.stop()
     main?.returnLater()
     options.account?.processes.delete(this)
     // The pool may be in the middle of an eviction.

@@ -17,7 +17,7 @@ import { hasUserVolumes } from '../../../model/server/volume.ts'
 import type { Pool, Quota } from '../../../process/pool.ts'
 import { asJsonText, jsonScalarAt, type JsonText } from '../../../std/json/json-text.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
-import type { StreamAddress } from '../../calls/stateless.ts'
+import type { OwnListChange, StreamAddress } from '../../calls/stateless.ts'
 import { toolNameOf } from '../../routing/demand.ts'
 import { writingTools } from '../../routing/writing-tools.ts'
 import { isSubscribed, type Clients } from '../connection/clients.ts'
@@ -96,6 +96,8 @@ export type ServerOptions = Omit<LoopSettings, 'ping'> & {
   onStatus(status: ConnectionStatus): void
   /** Sends a resource update to a stateless client's listen stream. */
   readonly notifyStream?: ((stream: StreamAddress, message: JsonText) => void) | undefined
+  /** Tells a user's listen streams, on whichever nodes they are. */
+  readonly announceOwnLists?: ((change: OwnListChange) => void) | undefined
   /** An endpoint's health or breaker has changed. */
   readonly onEndpoint?: (state: EndpointState) => void
 }
