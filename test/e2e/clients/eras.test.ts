@@ -79,10 +79,9 @@ async function untilServing() {
   for (const { id } of cluster.nodes)
     await waitFor(`all servers through ${id}`, async () => {
       const { servers: views = [] } = await api('/v1/servers', {}, id)
-      return (
-        views.flatMap(({ replicas }) => replicas).filter(({ status }) => status === 'ready').length ===
-        servers.length + 3
-      )
+      // An exposed workflow adds the server `workflows`, which has replicas too.
+      const replicas = views.filter(({ name }) => name !== 'workflows').flatMap((view) => view.replicas)
+      return replicas.filter(({ status }) => status === 'ready').length === servers.length + 3
     })
 }
 
@@ -163,14 +162,6 @@ describe.each(servers)('server %s', (server) => {
       : client.listen({ toolsListChanged: true, resourceSubscriptions: [uri] }))
     await call('change', randomUUID())
     await waitFor('the resource update', () => heard.includes('notifications/resources/updated'))
-    // The catalog follows the shared process, which serves clients without capabilities.
-    if (server === 'v1-stdio')
-      await request(
-        'n1',
-        'tools/call',
-        { name: 'v1-stdio__change', arguments: { tag: randomUUID() } },
-        { capabilities: {} },
-      )
     await waitFor('the list change', () => heard.includes('notifications/tools/list_changed'))
   })
 
