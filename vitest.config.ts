@@ -2,7 +2,8 @@ import { availableParallelism } from 'node:os'
 import { defineConfig, type TestProjectInlineConfiguration, type TestUserConfig } from 'vitest/config'
 import { bundledCluster, measuredBundle, shortRunFlags, simulatorFlags } from './scripts/lib/bundle-simulator.ts'
 import { scaled } from './test/scale.ts'
-import { filesOf, sourceOf, suites, type Suite } from './test/suites.ts'
+import { seedOr } from './test/seeds.ts'
+import { commandOf, filesOf, sourceOf, suites, type Suite } from './test/suites.ts'
 
 type Project = TestProjectInlineConfiguration
 
@@ -49,9 +50,13 @@ function mostlyShared(suite: Suite): Project[] {
   return [inProcess(suite, shared, { isolate: false }), inProcess(`${suite}-isolated`, own, { isolate: true })]
 }
 
-/** Real nodes hold elections in real time, so these suites run after the others, and one at a time. */
+/**
+ * Real nodes hold elections in real time, so these suites run after the others, and one at a time. The tests of a file
+ * share a cluster, so `.ci/run` shuffles them to show that none depends on another.
+ */
 function onNodes(suite: Suite, options: TestUserConfig = {}): Project {
-  const sequence = { groupOrder: suites.indexOf(suite) }
+  const shuffle = { files: false, tests: commandOf[suite] !== 'npm run release:check' }
+  const sequence = { groupOrder: suites.indexOf(suite), shuffle }
   return { test: { ...common, name: suite, include: filesOf(suite), execArgv: shortRunFlags, sequence, ...options } }
 }
 
@@ -73,6 +78,7 @@ const inOwnNetwork = (): Project[] => [
 export default defineConfig({
   test: {
     maxWorkers,
+    sequence: { seed: seedOr(1) },
     reporters: ['default', './scripts/lib/slowest-reporter.ts'],
     coverage: {
       provider: 'custom',

@@ -1,4 +1,4 @@
-/** Prints the failures of the Vitest JSON reports in a folder, then "N passed, M failed". Plain JavaScript, because the install may have failed. */
+/** Prints the failed and skipped tests of the Vitest JSON reports in a folder, then "N passed, M failed". Plain JavaScript, because the install may have failed. */
 import { readFileSync, readdirSync } from 'node:fs'
 import path from 'node:path'
 import { stripVTControlCharacters } from 'node:util'
@@ -21,6 +21,10 @@ for (const log of textsOf('.log').map(stripVTControlCharacters)) {
   const start = log.search(/⎯ Unhandled Errors? ⎯/)
   if (start !== -1) console.log(log.slice(start, start + 4000))
 }
+
+for (const { name, assertionResults } of files)
+  for (const { fullName } of assertionResults.filter((test) => test.status === 'skipped'))
+    console.log(`Skipped: ${path.relative('.', name)} > ${fullName}`)
 
 const count = (result) => files.flatMap((file) => file.assertionResults).filter((test) => test.status === result).length
 const failed = count('failed') || files.filter((file) => file.status === 'failed').length

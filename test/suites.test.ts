@@ -46,8 +46,9 @@ describe('the suites', () => {
 
   it('are in the table of the manual, each with its command', () => {
     const rows = sourceOf('docs/internals/testing.md').split('\n')
+    const slow = suites.filter((suite) => commandOf[suite] !== 'npm test')
     const rowOf = (suite) => rows.find((row) => row.startsWith('|') && row.includes(`\`test/${suite}\``)) ?? ''
-    expect(suites.filter((suite) => suite !== 'unit' && !rowOf(suite).includes(`\`${commandOf[suite]}\``))).toEqual([])
+    expect(slow.filter((suite) => !rowOf(suite).includes(`\`${commandOf[suite]}\``))).toEqual([])
   })
 })
 

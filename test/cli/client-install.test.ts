@@ -160,7 +160,7 @@ describe('the rest of the file', () => {
       expected.servers.quorate = { url: 'u' }
       expect(JSON.parse(after)).toEqual(expected)
     })
-    await fc.assert(property, { seed: 1 })
+    await fc.assert(property)
   })
 
   it('replaces a different entry only with --force', async () => {

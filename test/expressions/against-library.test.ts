@@ -6,6 +6,7 @@ import { CostBudget } from '../../src/expressions/budget.ts'
 import { compileExpression } from '../../src/expressions/expression.ts'
 import { toJson } from '../../src/expressions/value.ts'
 import { scaled } from '../scale.ts'
+import { seedOr } from '../seeds.ts'
 
 const library = new Environment({
   unlistedVariablesAreDyn: true,
@@ -69,7 +70,7 @@ it.each(['V', 'B', 'O', 'I', 'S', 'L'])(
         }
         expect(actual).toEqual(expected)
       }),
-      { seed: 8, numRuns: scaled(200) },
+      { seed: seedOr(8), numRuns: scaled(200) },
     )
   },
 )

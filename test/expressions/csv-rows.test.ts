@@ -4,6 +4,7 @@ import { expect, it } from 'vitest'
 import { CostBudget } from '../../src/expressions/budget.ts'
 import { readRows } from '../../src/expressions/functions/csv-rows.ts'
 import { scaled } from '../scale.ts'
+import { seedOr } from '../seeds.ts'
 
 it('splits CSV as csv-parse does', async () => {
   const texts = fc.string({
@@ -24,6 +25,6 @@ it('splits CSV as csv-parse does', async () => {
       const rows = readRows(new CostBudget(), text, ',').map(({ cells }) => cells)
       expect(rows).toEqual(expected.filter((cells) => cells.join('').trim() !== ''))
     }),
-    { seed: 8, numRuns: scaled(500) },
+    { seed: seedOr(8), numRuns: scaled(500) },
   )
 })

@@ -1,6 +1,7 @@
 import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { compileExpression } from '../../src/expressions/expression.ts'
+import { seedOr } from '../seeds.ts'
 
 const evaluate = (source, x) => compileExpression(source).evaluate({ x })
 const utc = (text) => new Date(`${text}Z`).toISOString()
@@ -133,6 +134,6 @@ it('parses what formatTime() writes', async () => {
   })
   await fc.assert(
     fc.property(given, (each) => expression.evaluate(each) === each.time),
-    { seed: 8, numRuns: 300 },
+    { seed: seedOr(8), numRuns: 300 },
   )
 })

@@ -20,5 +20,5 @@ it('pages through every item once, even when the item at the cursor is deleted',
       expect(descending ? seen.toReversed() : seen).toEqual(all.toSorted())
     },
   )
-  await fc.assert(property, { seed: 1 })
+  await fc.assert(property)
 })

@@ -3,8 +3,8 @@
  * seed with `-t "seed N$"`.
  */
 import { describe, expect, it, vi } from 'vitest'
-import { scaled } from '../../scale.ts'
 import { adminKey, isolate, leaderOf, simulate } from '../world/cluster.ts'
+import { seedsOf } from '../../seeds.ts'
 
 const stateless = { affinity: 'none', isolation: 'shared' }
 const stateful = { isolation: 'session' }
@@ -265,7 +265,7 @@ describe('none of these counts as not responding:', () => {
   )
 })
 
-const seeds = Array.from({ length: scaled(8) }, (_, at) => at + 1)
+const seeds = seedsOf(8)
 
 it.each(seeds)('short pauses fail no call and move no session, and no fault runs a call twice: seed %i', (seed) =>
   withServer(

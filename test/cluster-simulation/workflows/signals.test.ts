@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, it } from 'vitest'
 import { startWorkflows } from './workflow-cluster.ts'
 import { injectLosses, runningMachines } from '../world/cluster.ts'
-import { scaled } from '../../scale.ts'
+import { seedsOf } from '../../seeds.ts'
 
 let cluster
 beforeEach(async () => {
@@ -84,28 +84,25 @@ describe('a signal step', () => {
     expect((await cluster.reach(id)).outputs).toEqual(['first', false])
   })
 
-  it.each(Array.from({ length: scaled(3) }, (_, at) => at + 1))(
-    'uses the one acknowledged signal despite faults (seed %i)',
-    async (seed) => {
-      cluster = await startWorkflows({ seed, nodes: 3 })
-      const id = await cluster.start({
-        steps: { nap: { sleepMs: cluster.random.below(3000) }, paid: { signal: {}, dependsOn: 'nap' } },
-      })
-      const losses = Object.assign(injectLosses(cluster.cluster), { percent: 15 })
-      const acknowledged = new Set()
-      for (let round = 0; round < 6 || acknowledged.size === 0; round++) {
-        for (const node of runningMachines(cluster.cluster))
-          cluster.invoke('run.signal', { id, data: node.id }, { node }).then(
-            () => acknowledged.add(node.id),
-            () => undefined,
-          )
-        await cluster.advance(cluster.random.below(1500))
-        if (round < 3) cluster.restart(cluster.tables.runs.get(id).owner.node)
-      }
-      losses.percent = 0
-      expect([(await cluster.reach(id)).steps.paid.output]).toEqual([...acknowledged])
-    },
-  )
+  it.each(seedsOf(3))('uses the one acknowledged signal despite faults (seed %i)', async (seed) => {
+    cluster = await startWorkflows({ seed, nodes: 3 })
+    const id = await cluster.start({
+      steps: { nap: { sleepMs: cluster.random.below(3000) }, paid: { signal: {}, dependsOn: 'nap' } },
+    })
+    const losses = Object.assign(injectLosses(cluster.cluster), { percent: 15 })
+    const acknowledged = new Set()
+    for (let round = 0; round < 6 || acknowledged.size === 0; round++) {
+      for (const node of runningMachines(cluster.cluster))
+        cluster.invoke('run.signal', { id, data: node.id }, { node }).then(
+          () => acknowledged.add(node.id),
+          () => undefined,
+        )
+      await cluster.advance(cluster.random.below(1500))
+      if (round < 3) cluster.restart(cluster.tables.runs.get(id).owner.node)
+    }
+    losses.percent = 0
+    expect([(await cluster.reach(id)).steps.paid.output]).toEqual([...acknowledged])
+  })
 })
 
 describe('an approval', () => {

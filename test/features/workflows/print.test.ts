@@ -35,6 +35,6 @@ it('prints YAML that reads back as the same definition', async () => {
       expect(problems).toEqual([])
       expect(JSON.stringify(value)).toBe(JSON.stringify(definition))
     }),
-    { seed: 1, numRuns: 200 },
+    { numRuns: 200 },
   )
 })

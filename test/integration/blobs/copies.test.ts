@@ -5,8 +5,8 @@ import {
   missingBlobsKey,
 } from '../../../src/features/cluster/node-reports/missing-copies.ts'
 import { dataAtRisk } from '../../../src/features/observability/alerts/core/data-at-risk.ts'
-import { scaled } from '../../scale.ts'
 import { SimulatedMembers } from '../../blobs/simulated-members.ts'
+import { seedsOf } from '../../seeds.ts'
 
 async function clusterOf(voters) {
   const cluster = new SimulatedMembers()
@@ -178,5 +178,5 @@ async function simulate(seed) {
 }
 
 it('keeps every blob on a majority while the cluster grows and shrinks', { timeout: 1_800_000 }, async () => {
-  for (let seed = 1; seed <= scaled(10); seed += 1) expect(await simulate(seed)).toBeGreaterThan(20)
+  for (const seed of seedsOf(10)) expect(await simulate(seed)).toBeGreaterThan(20)
 })

@@ -11,9 +11,10 @@ import { parseExact, stringifyExact } from '../../../src/std/json/exact-json.ts'
 import { sameValue } from '../../../src/std/same-value.ts'
 import { scaled } from '../../scale.ts'
 import { expensiveExpressions, expensiveVariables } from '../../expressions/expensive.ts'
+import { seedOr } from '../../seeds.ts'
 
 const evaluate = (source, variables) => compileExpression(source).evaluate(variables)
-const seeded = { seed: 32, numRuns: scaled(100) }
+const seeded = { seed: seedOr(32), numRuns: scaled(100) }
 
 describe('the cost of expressions', () => {
   const x = expensiveVariables()

@@ -3,6 +3,7 @@ import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { compileSchema } from '../../../src/expressions/json-schema.ts'
 import { scaled } from '../../scale.ts'
+import { seedOr } from '../../seeds.ts'
 
 const times = (count, make) => Array.from({ length: count }, (_, index) => make(index))
 const check = (schema, value) => compileSchema(schema, 'inputs')(value)
@@ -96,7 +97,7 @@ describe('schema validation', () => {
         }
         expect(values.map(accepts)).toEqual(values.map((each) => expected(each)))
       }),
-      { seed: 32, numRuns: scaled(100) },
+      { seed: seedOr(32), numRuns: scaled(100) },
     )
   })
 })

@@ -16,6 +16,7 @@ import { normalizedJson } from '../../../src/std/json/json-normalize.ts'
 import { isJson } from '../../../src/std/json/json-syntax.ts'
 import { Random } from '../../../src/std/random.ts'
 import { scaled } from '../../scale.ts'
+import { seedOr } from '../../seeds.ts'
 
 const rounds = scaled(300)
 const fragments = [
@@ -140,6 +141,6 @@ it('reads any value back from YAML and JSON', async () => {
       for (const written of [toYaml({ inner }, { defaultStringType: 'QUOTE_DOUBLE' }), JSON.stringify({ inner })])
         expect(parseDocument(written)).toMatchObject({ value: { inner }, problems: [] })
     }),
-    { seed: 32, numRuns: scaled(100) },
+    { seed: seedOr(32), numRuns: scaled(100) },
   )
 })

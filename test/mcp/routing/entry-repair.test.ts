@@ -46,7 +46,7 @@ it.each([
     fc.property(jumble(keys, ['object', 'user'], 8), (members) => {
       expect(schema.safeParse(repaired(list, { ...members, [naming]: 'x' })).error).toBeUndefined()
     }),
-    { seed: 1, numRuns: scaled(250) },
+    { numRuns: scaled(250) },
   )
 })
 
@@ -61,7 +61,7 @@ it('the official client compiles any outputSchema that is kept', async () => {
       const { outputSchema } = repaired('tools', toolWith({ properties: { a } }))
       expect(() => outputSchema && validator.getValidator(outputSchema)).not.toThrow()
     }),
-    { seed: 1, numRuns: scaled(750) },
+    { numRuns: scaled(750) },
   )
   warn.mockRestore()
 })

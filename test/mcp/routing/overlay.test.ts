@@ -80,7 +80,7 @@ describe("a caller's catalog", () => {
       expect(contentsOf(overlaid)).toBe(contentsOf(whole))
       expect(contentsOf(viewOf(overlaid).visible)).toBe(contentsOf(viewOf(whole).visible))
     })
-    await fc.assert(property, { numRuns: 100, seed: 1 })
+    await fc.assert(property, { numRuns: 100 })
   })
 
   it('merges only its own entries, and shares the groups without its servers', () => {

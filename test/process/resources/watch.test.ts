@@ -4,10 +4,10 @@ import { weightOf } from '../../../src/process/resources/core/priorities.ts'
 import { scales } from '../../../src/process/resources/core/headroom.ts'
 import { emptyTrend, follow, growthOf } from '../../../src/process/resources/core/trend.ts'
 import { Random } from '../../../src/std/random.ts'
-import { scaled } from '../../scale.ts'
 import { modelMachine, ramp } from './model-machine.ts'
+import { seedsOf } from '../../seeds.ts'
 
-const seeds = Array.from({ length: scaled(6) }, (_, index) => index + 1)
+const seeds = seedsOf(6)
 
 describe.each(resources)('a shortage of %s', (resource) => {
   /** A large server that has loaded its data, and small ones whose use rises and falls. They take up to 70 %. */

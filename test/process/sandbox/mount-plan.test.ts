@@ -2,6 +2,7 @@ import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { planMounts, type Mount } from '../../../src/process/sandbox/mount-plan.ts'
 import { isWithin } from '../../../src/model/server/sandbox.ts'
+import { seedOr } from '../../seeds.ts'
 
 const empty = {
   grants: [],
@@ -49,5 +50,5 @@ it('never shows a hidden path, writes a read-only one, or exceeds the grants', a
     const mayWrite = mayRead && granted.some((each) => each.isWritable) && !isUnder(view.readOnly)
     expect([undefined, 'hide-directory', mayRead && 'read', mayWrite && 'write']).toContain(access)
   })
-  await fc.assert(property, { seed: 34, numRuns: 2000 })
+  await fc.assert(property, { seed: seedOr(34), numRuns: 2000 })
 })

@@ -20,7 +20,7 @@ it('finds what a search for each string finds', async () => {
         given.some((each) => each.length > text.length - at && each.startsWith(text.slice(at)))
       expect(search.unfinishedStart(text)).toBe(places.find(isUnfinished) ?? text.length)
     }),
-    { seed: 1, numRuns: 1000 },
+    { numRuns: 1000 },
   )
 })
 

@@ -115,7 +115,7 @@ it('fits any resources into the prompt, and says when it cut them', async () => 
     expect(lines.join('\n').length).toBeLessThanOrEqual(3000)
     expect(isTruncated).toBe(JSON.stringify(lines.map((line) => JSON.parse(line).content)) !== JSON.stringify(all))
   })
-  await fc.assert(property, { seed: 1 })
+  await fc.assert(property)
 })
 
 it.each([100, 50_000])('begins every prompt alike, with a resource of %i characters', (length) => {

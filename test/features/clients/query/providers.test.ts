@@ -11,6 +11,7 @@ import { silentLog } from '../../../../src/std/log/log.ts'
 import { calls, says, startModelEndpoint } from './model-endpoint.ts'
 import { providers } from './providers.ts'
 import { scaled } from '../../../scale.ts'
+import { seedOr } from '../../../seeds.ts'
 
 const names = Object.keys(providers)
 const endpoints = Object.fromEntries(
@@ -104,7 +105,7 @@ it('adapts any schema so that every provider accepts it', async () => {
     const body = { messages: [], tools: [{ function: { name: 'f', parameters } }] }
     expect(names.map((name) => providers[name].problemOf(body)).filter(Boolean)).toEqual([])
   })
-  await fc.assert(property, { seed: 39, numRuns: scaled(75) })
+  await fc.assert(property, { seed: seedOr(39), numRuns: scaled(75) })
 })
 
 it('keeps what the model needs to know in the adapted schema', () => {

@@ -73,7 +73,7 @@ it('writes a file that loads with the same values, for any flags that join accep
       expect(config.node.labels).toEqual(labels)
     }
   })
-  await fc.assert(property, { seed: 1, numRuns: scaled(200) })
+  await fc.assert(property, { numRuns: scaled(200) })
 })
 
 it('accepts the labels that people write', () => {

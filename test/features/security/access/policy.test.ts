@@ -173,7 +173,7 @@ describe('roles', () => {
         (pattern, text) =>
           matchesWildcard(pattern, text) === new RegExp(`^${pattern.replaceAll('*', '.*')}$`).test(text),
       ),
-      { seed: 1, numRuns: 2000 },
+      { numRuns: 2000 },
     )
   })
 

@@ -6,6 +6,7 @@ import { isCounted } from '../../../../src/features/servers/placement/core/model
 import { plan } from '../../../../src/features/servers/placement/core/planner.ts'
 import { recordDuration } from '../../../durations.ts'
 import { scaled } from '../../../scale.ts'
+import { seedOr } from '../../../seeds.ts'
 
 const node = (id, rest = {}) => ({ id, status: 'up', labels: {}, capacity: {}, load: 0, isStable: true, ...rest })
 const server = (name, rest = {}) => ({
@@ -146,7 +147,7 @@ describe('the planner', () => {
         expect(w.of(name).filter(isCounted).length + (w.placements.get(name)?.pending?.count ?? 0)).toBe(replicas)
       expect(w.nodes.filter(({ id, status }) => status === 'down' && w.on(id).length > 0)).toEqual([])
     })
-    await fc.assert(property, { seed: 20, numRuns: scaled(200) })
+    await fc.assert(property, { seed: seedOr(20), numRuns: scaled(200) })
   })
 
   it('places 3,000 replicas evenly on 1,000 nodes, and moves only those of a lost node', () => {

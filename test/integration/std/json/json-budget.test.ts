@@ -11,8 +11,9 @@ import { jsonIdentity } from '../../../../src/std/json/json-identity.ts'
 import { jsonWidth } from '../../../../src/std/json/json-text.ts'
 import { shapes } from '../../../fixtures/json-shapes.mjs'
 import { scaled } from '../../../scale.ts'
+import { seedOr } from '../../../seeds.ts'
 
-const seeded = { seed: 32, numRuns: scaled(500) }
+const seeded = { seed: seedOr(32), numRuns: scaled(500) }
 const json = fc.jsonValue({ maxDepth: 4, stringUnit: 'binary' }).map((value) => JSON.parse(JSON.stringify(value)))
 const partsOf = (value) => (typeof value === 'object' && value !== null ? Object.values(value) : null)
 const countOf = (value) => 1 + (partsOf(value) ?? []).reduce((sum, part) => sum + countOf(part), 0)

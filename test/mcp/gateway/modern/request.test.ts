@@ -27,7 +27,7 @@ it('removes the envelope and nothing else, in any layout', async () => {
       expect(JSON.parse(read(text).params)).toEqual({ ...params, _meta })
     },
   )
-  await fc.assert(property, { seed: 1 })
+  await fc.assert(property)
   expect(read(`{"_meta":${JSON.stringify(envelope)},"name":"a","n":12345678901234567890}`).params).toContain(
     '12345678901234567890',
   )

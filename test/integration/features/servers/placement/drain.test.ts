@@ -187,7 +187,7 @@ describe('a drain', () => {
           expect(open.flatMap(({ id }) => drainHolds(w, id)).filter(({ isStuck }) => !isStuck)).toEqual([])
         },
       ),
-      { seed: 1, numRuns: scaled(375) },
+      { numRuns: scaled(375) },
     )
   })
 })
