@@ -72,9 +72,12 @@ async function callUntil(nodes, what, isDone) {
   await waitFor(what, round, 90_000, 200)
 }
 
-describe('two users, before and after they connect their accounts', { shuffle: false }, () => {
+describe('users who connect their accounts', () => {
+  afterAll(expectNoSecretsShown)
+
   it('refuses a link that was made for another user', async () => {
-    const page = await openAs('bob', (await call(cluster.nodes[0], 'ada')).body.error.details.url)
+    tokens['cy'] = await tokenOf('cy')
+    const page = await openAs('bob', (await call(cluster.nodes[0], 'cy')).body.error.details.url)
     await expectText(page.locator('main'), 'this link was made for another user')
     expect(await button(page, 'Connect').count()).toBe(0)
   })
@@ -131,12 +134,13 @@ describe('two users, before and after they connect their accounts', { shuffle: f
     expect((await call(leader, 'ada')).body.result.content[0].text).toBe('ada-at-tracker')
   })
 
-  it('keeps values and tokens out of logs, audit records, backups and answers', async () => {
+  /** No test may leave a value or a token in logs, audit records, backups or answers. */
+  async function expectNoSecretsShown() {
     for (const route of ['/snapshot', '/audit?limit=1000', '/credentials', '/servers/tracker', '/servers/search/logs'])
       expect((await send(cluster.nodes[0], 'admin', `GET ${route}`)).status).toBe(200)
     // The configuration file holds the client secret of the sign-in.
     const planted = ['ada-planted-1', ...hosted.secrets, ...issuer.secrets.slice(1)]
     const everything = `${answers.join()}${storedText(cluster.dir)}`
     expect(planted.filter((secret) => everything.includes(secret))).toEqual([])
-  })
+  }
 })

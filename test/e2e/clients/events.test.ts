@@ -3,14 +3,23 @@ import { randomUUID } from 'node:crypto'
 import { Client, StreamableHTTPClientTransport } from '@modelcontextprotocol/client'
 import { EventsClientExtension } from '@modelcontextprotocol/client/ext/events'
 import { StdioClientTransport } from '@modelcontextprotocol/client/stdio'
-import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
+import { afterAll, beforeAll, beforeEach, expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { fixturePath, startFixture } from '../../fixtures/fixture-process.ts'
 import { waitFor } from '../../wait.ts'
 import { modernRequest } from '../modern-client.ts'
 
-const roleOf = { admin: 'admin', ann: 'client', bob: 'client', watcher: 'watcher', narrow: 'narrow' }
+// At the personal server, cy has no account. The others connect theirs, each in one test only.
+const roleOf = {
+  admin: 'admin',
+  ann: 'client',
+  bob: 'client',
+  cy: 'client',
+  dee: 'client',
+  watcher: 'watcher',
+  narrow: 'narrow',
+}
 const keys = Object.fromEntries(Object.keys(roleOf).map((name) => [name, `key-of-${name}-0123456789`]))
 const headersOf = (who) => ({ authorization: `Bearer ${keys[who]}` })
 let cluster, fixture, n1
@@ -96,8 +105,15 @@ beforeAll(async () => {
     },
   })
   n1 = cluster.node('n1')
-  await waitFor('the servers', async () => (await emit('web')) && emit('pipe'))
 }, 120_000)
+
+// An earlier test may have restarted a node.
+beforeEach(async () => {
+  const isReady = ({ name, replicas, updating }) =>
+    !updating && replicas.filter(({ status }) => status === 'ready').length === (name === 'web' ? 2 : 1)
+  await waitFor('the replicas', async () => (await api('GET /servers')).servers.every(isReady))
+  await waitFor('the servers', async () => (await emit('web')) && emit('pipe'))
+})
 
 afterAll(async () => {
   await cluster?.stop()
@@ -134,7 +150,7 @@ it('delivers through the bridge, and passes a cancellation on', async () => {
 
 it('lists and serves only what the caller may use on that endpoint', async () => {
   const names = async (who) => (await request(who, 'events/list')).result.events.map(({ name }) => name)
-  expect(await names('ann')).toEqual(['pipe__kept', 'pipe__fleeting', 'web__kept', 'web__fleeting'])
+  expect(await names('cy')).toEqual(['pipe__kept', 'pipe__fleeting', 'web__kept', 'web__fleeting'])
   expect(await names('watcher')).toEqual(['kept', 'fleeting', 'web__kept', 'web__fleeting'])
   expect((await request('narrow', 'events/list')).error).toMatchObject({ code: -31_002, data: { code: 'denied' } })
   for (const method of ['events/poll', 'events/stream']) {
@@ -142,9 +158,9 @@ it('lists and serves only what the caller may use on that endpoint', async () =>
     const code = method === 'events/stream' ? -32_024 : -31_002
     expect(await errorOf('narrow', 'web__kept')).toMatchObject({ code, data: { code: 'denied' } })
     expect((await errorOf('watcher', 'pipe__kept')).code).toBe(-32_023)
-    expect((await errorOf('ann', 'pipe__kept', '/group/plain')).code).toBe(-32_023)
-    expect((await errorOf('ann', 'web__kept', '/group/curated')).code).toBe(-32_601)
-    expect((await errorOf('ann', 'kept')).message).toContain('use pipe__kept or web__kept')
+    expect((await errorOf('cy', 'pipe__kept', '/group/plain')).code).toBe(-32_023)
+    expect((await errorOf('cy', 'web__kept', '/group/curated')).code).toBe(-32_601)
+    expect((await errorOf('cy', 'kept')).message).toContain('use pipe__kept or web__kept')
   }
 })
 
@@ -188,13 +204,14 @@ it("uses each caller's account at a personal server", async () => {
 })
 
 it.each(['pipe', 'own'])('follows %s to its next process', async (server) => {
-  const ann = await subscribe(`${server}__kept`)
-  const { pid } = await emit(server, ann.topic, 1, 'ann')
-  await ann.numbersUpTo(1)
+  if (server === 'own') await api('PUT /credentials/account?personal=true', { value: 'account-of-dee' }, 'dee')
+  const dee = await subscribe(`${server}__kept`, { who: 'dee' })
+  const { pid } = await emit(server, dee.topic, 1, 'dee')
+  await dee.numbersUpTo(1)
   await api(`POST /servers/${server}/restart`, {})
-  await waitFor('the next process', async () => ((await emit(server, '', 0, 'ann'))?.pid ?? pid) !== pid)
-  await emit(server, ann.topic, 2, 'ann')
-  expect(await ann.numbersUpTo(2)).toEqual([1, 2])
+  await waitFor('the next process', async () => ((await emit(server, '', 0, 'dee'))?.pid ?? pid) !== pid)
+  await emit(server, dee.topic, 2, 'dee')
+  expect(await dee.numbersUpTo(2)).toEqual([1, 2])
 })
 
 it('delivers every event while the node that holds the stream is killed', async () => {

@@ -6,7 +6,7 @@ import { text } from 'node:stream/consumers'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { decodeJwt } from 'jose'
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { createAuthority } from '../../../src/features/security/tls/authority.ts'
 import { waitFor } from '../../wait.ts'
@@ -62,8 +62,7 @@ beforeAll(async () => {
       },
     },
   })
-  for (const node of cluster.nodes)
-    await sendUntil(node, 'admin', 'GET /servers/search', ({ status }) => status === 'ready')
+  await untilServing()
 })
 afterAll(async () => {
   await cluster?.stop()
@@ -71,6 +70,11 @@ afterAll(async () => {
   documents.close().closeAllConnections()
   rmSync(scratch, { recursive: true })
 })
+
+async function untilServing() {
+  const isReady = ({ replicas }) => replicas?.filter(({ status }) => status === 'ready').length === 3
+  for (const node of cluster.nodes) await sendUntil(node, 'admin', 'GET /servers/search', isReady)
+}
 
 const reply = (response, body) => response.setHeader('content-type', 'application/json').end(JSON.stringify(body))
 
@@ -111,7 +115,24 @@ async function cli(who, ...args) {
   return (await execCli(args, { env })).stdout
 }
 
-describe('grants, then their audit records, and then a lost quorum', { shuffle: false }, () => {
+/** Each step is an action, followed by the record's code if it has one. */
+async function expectAudited(...steps: string[]) {
+  const audited = async () => {
+    const { records } = (await send(cluster.nodes[0], 'admin', 'GET /audit?kind=change&limit=1000')).body
+    return records.map(({ action, code = '' }) => `${action} ${code}`.trim())
+  }
+  await expect.poll(audited).toEqual(expect.arrayContaining(steps))
+}
+
+function expectNoTokenStored() {
+  const stored = storedText(cluster.dir)
+  expect(stored).not.toMatch(/qo[acr]1\.[\w-]{24}/)
+  expect(issuer.secrets.slice(1).filter((secret) => stored.includes(secret))).toEqual([])
+}
+
+describe('the authorization server', () => {
+  afterAll(expectNoTokenStored)
+
   describe('discovery and registration', () => {
     it('leads from a 401 to the metadata, wherever a client looks for it', async () => {
       const challenge = (await client.request('/gw/mcp/search', { method: 'POST' })).headers.get('www-authenticate')
@@ -180,7 +201,9 @@ describe('grants, then their audit records, and then a lost quorum', { shuffle: 
       const { refresh } = await client.connect(ada, fields)
       publish('good.json', {}, (response) => response.destroy())
       expect((await refresh()).status).toBe(200)
-      expect((await grantsOf('ada'))[0]).toMatchObject({ client: 'Documented', clientUrl: fields.client_id })
+      expect(await grantsOf('ada')).toContainEqual(
+        expect.objectContaining({ client: 'Documented', clientUrl: fields.client_id }),
+      )
     })
 
     it.each([
@@ -307,6 +330,7 @@ describe('grants, then their audit records, and then a lost quorum', { shuffle: 
       expect(failure(await refresh())).toBe('400 invalid_grant')
       expect(failure(await refresh(body.refresh_token))).toBe('400 invalid_grant')
       await expect.poll(() => statuses(body.access_token), { timeout: 30_000 }).toEqual([401, 401, 401])
+      await expectAudited('client.register', 'grant.create', 'grant.redeem', 'grant.refresh', 'grant.end reused')
     })
 
     it('end when the client revokes one', async () => {
@@ -314,6 +338,7 @@ describe('grants, then their audit records, and then a lost quorum', { shuffle: 
       for (const each of [token, token, 'unknown'])
         expect((await client.post('/oauth/revoke', { client_id, token: each })).status).toBe(200)
       expect(await statuses(access_token)).toEqual([401, 401, 401])
+      await expectAudited('grant.end revoked-by-client')
     })
 
     it('end with their key, also if a new key gets its name', async () => {
@@ -325,6 +350,7 @@ describe('grants, then their audit records, and then a lost quorum', { shuffle: 
       expect(await statuses(access_token)).toEqual([401, 401, 401])
       expect(failure(await refresh())).toBe('400 invalid_grant')
       expect(await grantsOf(key)).toEqual([])
+      await expectAudited('grant.end credential-ended')
     })
 
     it('take their held calls with them, and no others', async () => {
@@ -367,11 +393,13 @@ describe('grants, then their audit records, and then a lost quorum', { shuffle: 
       expect(await statuses(access_token)).toEqual([401, 401, 401])
       await closed
       expect(isOpen).toBe(false)
+      await expectAudited('grant.revoke')
     })
   })
 
   describe("an issuer's user", () => {
     it('is renewed there once for parallel refreshes, with the current roles', async () => {
+      issuer.grantErrors.length = 0
       const { access_token, refresh } = await client.connect({ user: 'dee' }, { state: 's'.repeat(4096) })
       const hasSearch = async () => (await list(access_token)).result.tools.some(({ name }) => name.endsWith('whoami'))
       expect(await hasSearch()).toBe(true)
@@ -423,26 +451,17 @@ describe('grants, then their audit records, and then a lost quorum', { shuffle: 
       await issuer.endLogins()
       expect(failure(await second.refresh())).toBe('400 invalid_grant')
       await expect.poll(() => statuses(second.access_token), { timeout: 30_000 }).toEqual([401, 401, 401])
+      await expectAudited('grant.end ended-by-issuer')
     })
-  })
-
-  it('audits every step, and stores no token', async () => {
-    const actions = ['client.register', 'grant.create', 'grant.redeem', 'grant.refresh', 'grant.revoke']
-    const ends = ['reused', 'revoked-by-client', 'credential-ended', 'ended-by-issuer'].map(
-      (code) => `grant.end ${code}`,
-    )
-    const { records } = (await send(cluster.nodes[0], 'admin', 'GET /audit?kind=change&limit=1000')).body
-    expect(records.map(({ action, code = '' }) => `${action} ${code}`.trim())).toEqual(
-      expect.arrayContaining([...actions, ...ends]),
-    )
-    const stored = storedText(cluster.dir)
-    expect(stored).not.toMatch(/qo[acr]1\.[\w-]{24}/)
-    expect(issuer.secrets.slice(1).filter((secret) => stored.includes(secret))).toEqual([])
   })
 
   it('checks tokens without a quorum, and asks a refreshing client to wait', async () => {
     const { access_token, refresh } = await client.connect(ada)
     expect(await statuses(access_token)).toEqual([200, 200, 200])
+    onTestFinished(async () => {
+      await Promise.all(cluster.nodes.slice(1).map((node) => node.restart()))
+      await untilServing()
+    })
     await Promise.all(cluster.nodes.slice(1).map((node) => node.kill('SIGKILL')))
     expect((await list(access_token)).status).toBe(200)
     expect(failure(await refresh())).toBe('503 temporarily_unavailable')

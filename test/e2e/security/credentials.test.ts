@@ -1,7 +1,7 @@
 /** Two nodes obtain tokens from a real issuer that rotates refresh tokens and revokes a login that reuses one. */
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
-import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest'
+import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { waitFor } from '../../wait.ts'
 import { clientSecret, consent, startHosted } from '../hosted-server.ts'
@@ -14,10 +14,17 @@ vi.setConfig({ testTimeout: 90_000, hookTimeout: 90_000 })
 let cluster, hosted, n1, n2
 const cli = (...args) => execCli(['--url', n2.url, 'server', ...args], { timeout: 60_000 })
 const whoami = async (node, server) => JSON.stringify(await call(node, `${server}__whoami`))
-const add = (name, entry = {}) => api(n1, 'POST /servers', { name, url: `${hosted.url}/${name}`, ...entry })
+const metricsText = async () =>
+  (await Promise.all([n1, n2].map(async ({ url }) => (await fetch(`${url}/metrics`)).text()))).join()
 const begin = (name) => api(n2, `POST /servers/${name}/login`, { redirectUri: 'http://127.0.0.1:6279/callback' })
 const failure = async (name) => (await serverWhen(n2, name, ({ status }) => status === 'failed')).replicas[0].reason
 const machine = () => ({ grant: 'client_credentials', issuer: hosted.issuer, clientId: 'machine', clientSecret })
+
+/** The server ends with its test, or the next test would count its requests for tokens. */
+function add(name, entry = {}) {
+  onTestFinished(() => api(n1, `DELETE /servers/${name}`))
+  return api(n1, 'POST /servers', { name, url: `${hosted.url}/${name}`, ...entry })
+}
 
 async function login(name, ...flags) {
   const running = cli('login', name, ...flags)
@@ -54,20 +61,29 @@ beforeAll(async () => {
   })
   ;[n1, n2] = cluster.nodes
 })
+beforeEach(() => {
+  hosted.grants.length = 0
+  hosted.grantErrors.length = 0
+})
 afterAll(async () => {
   await cluster?.stop()
   hosted.stop()
 })
 
-describe('the logins of a cluster, and what they leave behind', { shuffle: false }, () => {
+describe('the logins of a cluster', () => {
+  afterAll(expectNoSecretWritten)
+
   it("never passes on a client's credentials", async () => {
     await hostsOf(n2, 'open')
     const headers = { authorization: 'Bearer of-the-client', 'x-api-key': 'of-the-client', cookie: 'a=of-the-client' }
-    for (const url of [n1.mcpUrl, `${n2.mcpUrl}/open`]) {
+    for (const [url, name] of [
+      [n1.mcpUrl, 'open__whoami'],
+      [`${n2.mcpUrl}/open`, 'whoami'],
+    ]) {
       const client = new Client({ name: 'test', version: '1' }, { capabilities: { sampling: {} } })
       await client.connect(new StreamableHTTPClientTransport(new URL(url), { requestInit: { headers } }))
-      const { tools } = await client.listTools()
-      expect((await client.callTool({ name: tools[0].name })).content[0].text).toBe('anonymous')
+      await client.listTools()
+      expect((await client.callTool({ name })).content[0].text).toBe('anonymous')
       await client.close()
     }
     expect(JSON.stringify(hosted.requests)).not.toContain('of-the-client')
@@ -82,7 +98,8 @@ describe('the logins of a cluster, and what they leave behind', { shuffle: false
     expect((await begin('shared')).status).toBe(409)
   })
 
-  it('logs in with discovery, registration and PKCE, and refreshes once for both nodes', async () => {
+  it('logs in, and keeps the login only for the same server and URL', { timeout: 270_000 }, async () => {
+    // Logs in with discovery, registration and PKCE, and refreshes once for both nodes.
     await add('user')
     expect(await failure('user')).toContain('server login user')
     await login('user', '--port', '0')
@@ -93,15 +110,14 @@ describe('the logins of a cluster, and what they leave behind', { shuffle: false
     expect(hosted.grants.filter((grant) => grant === 'refresh_token')).toHaveLength(1)
     expect(hosted.grantErrors).toEqual([])
     expect((await cli('credentials', 'user')).stdout).toMatch(/status\s+active/)
-  })
+    expect(await metricsText()).toContain('quorate_oauth_refreshes_total{')
 
-  it('gives a restored server its login back', async () => {
+    // Gives a restored server its login back.
     await cli('remove', 'user')
     await cli('restore', 'user')
     await waitFor('a call with the login', async () => (await whoami(n1, 'user')).includes('account-1'))
-  })
 
-  it('sends no token to a changed URL, or to a later server of the name', async () => {
+    // Sends no token to a changed URL, or to a later server of the name.
     await api(n1, 'PATCH /servers/user?force=true', { url: `${hosted.url}/moved` })
     await failure('user')
     const sent = hosted.requests.filter(({ url }) => url === '/moved').map(({ headers }) => headers.authorization)
@@ -120,6 +136,7 @@ describe('the logins of a cluster, and what they leave behind', { shuffle: false
   })
 
   it('refuses a callback with a wrong state, issuer or ticket', async () => {
+    onTestFinished(() => api(n1, 'DELETE /servers/filed/login'))
     const { ticket, authorizationUrl } = (await begin('filed')).body
     const callback = await consent(authorizationUrl)
     const finish = async (name, callbackUrl) =>
@@ -150,15 +167,15 @@ describe('the logins of a cluster, and what they leave behind', { shuffle: false
     )
     await add('wrong', { oauth: { ...machine(), clientSecret: `${clientSecret}x` } })
     expect(await failure('wrong')).toContain('invalid_client')
+    await expect.poll(() => storedText(cluster.dir).includes('oauth-refresh-failed')).toBe(true)
   })
 
-  it('writes no token or secret to a log, the data directory or the metrics', async () => {
+  /** No test may leave a token or a secret in a log, the data directory or the metrics. */
+  async function expectNoSecretWritten() {
     const written = storedText(cluster.dir)
-    const metrics = await (await fetch(`${n1.url}/metrics`)).text()
-    expect(written).toContain('oauth-refresh-failed')
-    expect(metrics).toContain('quorate_oauth_refreshes_total{')
+    const metrics = await metricsText()
     expect(hosted.secrets.filter((secret) => written.includes(secret) || metrics.includes(secret))).toEqual([])
-  })
+  }
 
   it('does not call a login active while the server refuses its new tokens', async () => {
     const loginWhen = (node, status) =>

@@ -5,7 +5,7 @@ import path from 'node:path'
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { StdioClientTransport } from '@modelcontextprotocol/sdk/client/stdio.js'
 import { Agent, request } from 'undici'
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
 import { parse } from 'yaml'
 import { freePorts } from '../../../scripts/lib/free-ports.ts'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
@@ -20,7 +20,8 @@ const at = (name: string) => path.join(dir, name)
 const read = (name: string) => readFileSync(at(name), 'utf8')
 const env: Record<string, string> = {}
 const quorate = (args: string[], more = {}) => execCli(args, { cwd: dir, env: { ...env, ...more } })
-const reloads = () => read('data/n1/node.log').split('certificate-reloaded').length - 1
+const logged = (event: string) => read('data/n1/node.log').split(event).length - 1
+const reloads = () => logged('certificate-reloaded')
 let dev: ReturnType<typeof quorate>
 
 beforeAll(async () => {
@@ -53,62 +54,69 @@ it('keeps the generated keys private and never overwrites them', async () => {
   expect(read('admin.key').trim()).toBe(env['QUORATE_API_KEY'])
 })
 
-describe('a node that is used, and then gets new certificates', { shuffle: false }, () => {
-  it('serves the CLI, and explains a missing CA or the wrong scheme', async () => {
-    expect((await quorate(['secret', 'status'])).stdout).toContain('n1')
-    await expect(quorate(['status'], { QUORATE_CA_FILE: '' })).rejects.toThrow('set QUORATE_CA_FILE')
-    await expect(quorate(['status', '--url', env['QUORATE_URL'].replace('https', 'http')])).rejects.toThrow(
-      'requires TLS',
-    )
+it('serves the CLI, and explains a missing CA or the wrong scheme', async () => {
+  expect((await quorate(['secret', 'status'])).stdout).toContain('n1')
+  await expect(quorate(['status'], { QUORATE_CA_FILE: '' })).rejects.toThrow('set QUORATE_CA_FILE')
+  await expect(quorate(['status', '--url', env['QUORATE_URL'].replace('https', 'http')])).rejects.toThrow(
+    'requires TLS',
+  )
+})
+
+it('bridges a stdio client', async () => {
+  const client = new Client({ name: 'test', version: '1' })
+  onTestFinished(() => client.close())
+  await client.connect(
+    new StdioClientTransport({ command: process.execPath, args: [builtCli, 'stdio'], env, stderr: 'ignore' }),
+  )
+  await waitFor('the tools', async () => (await client.listTools()).tools.length > 0)
+  expect(await client.callTool({ name: 'echo__pid' })).toMatchObject({
+    structuredContent: { pid: expect.any(Number) },
+  })
+})
+
+it('warns of a certificate that ends in a week, until it is renewed', async () => {
+  const earlier = reloads()
+  const status = async () => JSON.parse((await quorate(['status', '--json'])).stdout)
+  const authority = await openAuthority(
+    { cert: read('ca.pem'), key: read('ca-key.pem') },
+    Date.now() - 723 * 86_400_000,
+  )
+  writeFileSync(at('n1/cert.pem'), await authority.renew(new X509Certificate(read('n1/cert.pem'))))
+  await waitFor('the alert', () => read('data/n1/node.log').includes('certificate_expiring'))
+  expect(await status()).toMatchObject({
+    alerts: expect.arrayContaining([expect.objectContaining({ rule: 'certificate_expiring', subject: 'n1' })]),
+    warnings: expect.arrayContaining([expect.stringContaining('the certificate of node n1 expires on')]),
+  })
+  await quorate(['init', '.', '--renew'])
+  await waitFor('the renewal', () => reloads() === earlier + 2)
+  expect(JSON.stringify(await status())).not.toContain('certificate')
+})
+
+it('reloads the certificate once both files match, and keeps open connections', async () => {
+  const authority = await createAuthority('next', Date.now())
+  const { cert, key } = await authority.issue('n1', ['127.0.0.1'])
+  const [before, after] = [read('ca.pem'), authority.cert].map((ca) => new Agent({ connect: { ca }, connections: 1 }))
+  onTestFinished(async () => {
+    await Promise.all([before.destroy(), after.destroy()])
+  })
+  const health = async (dispatcher: Agent) =>
+    (await request(`${env['QUORATE_URL']}/healthz`, { dispatcher })).body.text()
+
+  const originals = ['n1/cert.pem', 'n1/key.pem'].map((name) => [at(name), read(name)])
+  onTestFinished(async () => {
+    const count = reloads()
+    for (const [file, text] of originals) writeFileSync(file, text)
+    await waitFor('the original certificate', () => reloads() > count)
   })
 
-  it('bridges a stdio client', async () => {
-    const client = new Client({ name: 'test', version: '1' })
-    onTestFinished(() => client.close())
-    await client.connect(
-      new StdioClientTransport({ command: process.execPath, args: [builtCli, 'stdio'], env, stderr: 'ignore' }),
-    )
-    await waitFor('the tools', async () => (await client.listTools()).tools.length > 0)
-    expect(await client.callTool({ name: 'echo__pid' })).toMatchObject({
-      structuredContent: { pid: expect.any(Number) },
-    })
-  })
+  const failures = logged('certificate-reload-failed')
+  writeFileSync(at('n1/cert.pem'), cert)
+  await waitFor('the mismatch', () => logged('certificate-reload-failed') > failures)
+  expect(await health(before)).toBe('ok')
+  await expect(health(after)).rejects.toThrow('certificate')
 
-  it('warns of a certificate that ends in a week, until it is renewed', async () => {
-    const status = async () => JSON.parse((await quorate(['status', '--json'])).stdout)
-    const authority = await openAuthority(
-      { cert: read('ca.pem'), key: read('ca-key.pem') },
-      Date.now() - 723 * 86_400_000,
-    )
-    writeFileSync(at('n1/cert.pem'), await authority.renew(new X509Certificate(read('n1/cert.pem'))))
-    await waitFor('the alert', () => read('data/n1/node.log').includes('certificate_expiring'))
-    expect(await status()).toMatchObject({
-      alerts: expect.arrayContaining([expect.objectContaining({ rule: 'certificate_expiring', subject: 'n1' })]),
-      warnings: expect.arrayContaining([expect.stringContaining('the certificate of node n1 expires on')]),
-    })
-    await quorate(['init', '.', '--renew'])
-    await waitFor('the renewal', () => reloads() === 2)
-    expect(JSON.stringify(await status())).not.toContain('certificate')
-  })
-
-  it('reloads the certificate once both files match, and keeps open connections', async () => {
-    const authority = await createAuthority('next', Date.now())
-    const { cert, key } = await authority.issue('n1', ['127.0.0.1'])
-    const [before, after] = [read('ca.pem'), authority.cert].map((ca) => new Agent({ connect: { ca }, connections: 1 }))
-    onTestFinished(async () => {
-      await Promise.all([before.destroy(), after.destroy()])
-    })
-    const health = async (dispatcher: Agent) =>
-      (await request(`${env['QUORATE_URL']}/healthz`, { dispatcher })).body.text()
-
-    writeFileSync(at('n1/cert.pem'), cert)
-    await waitFor('the mismatch', () => read('data/n1/node.log').includes('certificate-reload-failed'))
-    expect(await health(before)).toBe('ok')
-    await expect(health(after)).rejects.toThrow('certificate')
-
-    const earlier = reloads()
-    writeFileSync(at('n1/key.pem'), key)
-    await waitFor('the reload', () => reloads() > earlier)
-    expect([await health(before), await health(after)]).toEqual(['ok', 'ok'])
-  })
+  const earlier = reloads()
+  writeFileSync(at('n1/key.pem'), key)
+  await waitFor('the reload', () => reloads() > earlier)
+  expect([await health(before), await health(after)]).toEqual(['ok', 'ok'])
 })

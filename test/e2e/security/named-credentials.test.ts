@@ -17,6 +17,8 @@ const whoami = (server) => `POST /tools/${server}__whoami/call`
 const actsAs = (server, account) =>
   sendUntil(n2, 'admin', whoami(server), (body) => body.result?.content[0].text === account, { arguments: {} })
 const shown = (server, condition) => sendUntil(n2, 'admin', `GET /servers/${server}`, condition)
+/** Only the server `web` may reach the hosted one, and it has no query. */
+const strayRequests = () => hosted.requests.filter(({ url }) => url !== '/open')
 
 beforeAll(async () => {
   hosted = await startHosted()
@@ -36,12 +38,15 @@ afterAll(async () => {
   hosted.stop()
 })
 
-describe('credentials that are set, changed and taken over', { shuffle: false }, () => {
+describe('named credentials', () => {
+  afterAll(expectNoValuesShown)
+
   it('names a missing credential, and starts the server once it is set', async () => {
     await shown('filed', (server) => JSON.stringify(server).includes('quorate credential set filed'))
     const refused = await send(n2, 'admin', 'POST /servers', { name: 'typo', ...entry('fild') })
     expect(refused).toMatchObject({ status: 400, text: expect.stringContaining('quorate credential set fild') })
-    expect((await send(n2, 'ops', 'GET /credentials')).body.credentials).toMatchObject([
+    const { credentials } = (await send(n2, 'ops', 'GET /credentials')).body
+    expect(credentials.filter(({ name }) => ['filed', 'fild'].includes(name))).toMatchObject([
       { name: 'filed', status: 'missing', servers: ['filed'] },
     ])
 
@@ -52,6 +57,9 @@ describe('credentials that are set, changed and taken over', { shuffle: false },
     running.child.stdin.end('first-planted-1\n')
     expect((await running).stderr).toContain('rolling filed')
     await actsAs('filed', 'first')
+
+    const thief = { name: 'thief', url: `${hosted.url}/open?key=\${credential:filed}` }
+    expect([(await send(n2, 'ops', 'POST /servers', thief)).status, strayRequests()]).toEqual([403, []])
   })
 
   it('rolls a server when its credential changes, and keeps the old process if the new one fails', async () => {
@@ -66,26 +74,32 @@ describe('credentials that are set, changed and taken over', { shuffle: false },
     expect((await set('admin', 'shared', 'second-planted-4')).body).toMatchObject({ changed: true, servers: ['added'] })
     await actsAs('added', 'second')
     expect((await set('admin', 'shared', 'second-planted-4')).body.changed).toBe(false)
-    await send(n2, 'user', 'POST /tools/added__leak/call', { arguments: {} })
+    expect((await send(n2, 'user', 'POST /tools/added__leak/call', { arguments: {} })).text).toContain(
+      'refused [redacted]',
+    )
     await send(n2, 'admin', 'GET /servers/added/logs')
   })
 
   it('lets no other operator send a credential elsewhere', async () => {
+    await set('admin', 'guarded', 'first-planted-7')
+    await send(n2, 'admin', 'POST /servers', { name: 'kept', ...entry('guarded') })
+    await actsAs('kept', 'first')
+
     const { args } = fixture('account')
     const attempts = [
-      ['POST /servers', { name: 'thief', ...entry('shared') }],
-      ['POST /servers', { name: 'thief', url: `${hosted.url}/open?key=\${credential:filed}` }],
-      ['PATCH /servers/added', { args: [...args, '--dump'] }],
-      ['PATCH /servers/added', { command: 'env' }],
-      ['PATCH /servers/added', { cwd: '/' }],
-      ['PATCH /servers/added?dryRun=true', { env: { NODE_OPTIONS: '--print' } }],
-      ['PUT /credentials/shared', { value: 'replaced' }],
-      ['DELETE /credentials/shared'],
+      ['POST /servers', { name: 'thief', ...entry('guarded') }],
+      ['POST /servers', { name: 'thief', url: `${hosted.url}/open?key=\${credential:guarded}` }],
+      ['PATCH /servers/kept', { args: [...args, '--dump'] }],
+      ['PATCH /servers/kept', { command: 'env' }],
+      ['PATCH /servers/kept', { cwd: '/' }],
+      ['PATCH /servers/kept?dryRun=true', { env: { NODE_OPTIONS: '--print' } }],
+      ['PUT /credentials/guarded', { value: 'replaced' }],
+      ['DELETE /credentials/guarded'],
     ]
     for (const [route, body] of attempts) expect((await send(n2, 'ops', route, body)).status, route).toBe(403)
     expect((await set('user', 'own', 'value')).status).toBe(403)
-    expect((await send(n2, 'ops', 'PATCH /servers/added', { timeoutMs: 20_000 })).status).toBe(200)
-    expect(hosted.requests).toEqual([])
+    expect((await send(n2, 'ops', 'PATCH /servers/kept', { timeoutMs: 20_000 })).status).toBe(200)
+    expect(strayRequests()).toEqual([])
   })
 
   it("does not send a new owner's value to the previous owner's server", async () => {
@@ -105,10 +119,10 @@ describe('credentials that are set, changed and taken over', { shuffle: false },
     expect(hosted.requests.at(-1).headers['x-key']).toBe('Key second-planted-6')
   })
 
-  it('keeps the values out of answers, logs, audit records and stored state', async () => {
+  /** No test may leave a value in answers, logs, audit records or stored state. */
+  async function expectNoValuesShown() {
     await send(n1, 'admin', 'GET /audit')
     await send(n1, 'admin', 'GET /snapshot')
-    expect(answers.some((text) => text.includes('refused [redacted]'))).toBe(true)
     expect(`${answers.join()}${storedText(cluster.dir)}`.match(/planted.\d.{0,200}/)?.[0]).toBeUndefined()
-  })
+  }
 })

@@ -8,8 +8,9 @@ import type { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { Server } from '@modelcontextprotocol/sdk/server/index.js'
 import { SSEServerTransport } from '@modelcontextprotocol/sdk/server/sse.js'
 import { CallToolRequestSchema, ListToolsRequestSchema } from '@modelcontextprotocol/sdk/types.js'
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { waitFor } from '../../wait.ts'
+import { getJson } from '../http-json.ts'
 import { connectClient, fixture, textOf } from '../mcp-client.ts'
 import { startProcess, type OneProcess } from '../one-process.ts'
 
@@ -39,7 +40,7 @@ beforeAll(async () => {
     },
   })
   await node.waitReady()
-  await waitFor('all servers', async () => (await namesOn('/mcp')).length === 4)
+  await untilServing()
 })
 
 afterAll(async () => {
@@ -49,7 +50,17 @@ afterAll(async () => {
   await rm(dir, { recursive: true, force: true })
 })
 
-async function serveOld(): Promise<HttpServer> {
+async function untilServing(): Promise<void> {
+  await waitFor('all servers', async () => {
+    const { servers } = await getJson(`${node.url}/v1/servers`)
+    return (
+      (servers as { status: string }[]).every(({ status }) => status === 'ready') &&
+      (await namesOn('/mcp')).length === 4
+    )
+  })
+}
+
+async function serveOld(port = 0): Promise<HttpServer> {
   const sessions = new Map<string, SSEServerTransport>()
   const server = createServer((request, response) => {
     const { pathname, searchParams } = new URL(request.url ?? '', 'http://x')
@@ -64,7 +75,7 @@ async function serveOld(): Promise<HttpServer> {
     else void transport.handlePostMessage(request, response)
   })
   await new Promise<void>((resolve) => {
-    server.listen(0, '127.0.0.1', resolve)
+    server.listen(port, '127.0.0.1', resolve)
   })
   return server
 }
@@ -95,7 +106,7 @@ async function namesOn(at: string): Promise<string[]> {
   return tools.map((tool) => tool.name)
 }
 
-describe('the URLs of a node, until a server stops', { shuffle: false }, () => {
+describe('the URLs of a node', () => {
   it('show the allowed entries, prefixed with their server where needed', async () => {
     expect(await namesOn('/mcp')).toEqual(['hidden__say', 'kept__echo', 'kept__say', 'program__echo'])
     expect(await namesOn('/mcp/group/g')).toEqual(['kept__echo', 'program__echo', 'say'])
@@ -112,6 +123,11 @@ describe('the URLs of a node, until a server stops', { shuffle: false }, () => {
   })
 
   it('keep or drop the listings of a stopped server, as configured', async () => {
+    const { port } = old.address() as AddressInfo
+    onTestFinished(async () => {
+      old = await serveOld(port)
+      await untilServing()
+    })
     await closeOld()
     await waitFor('the tool to go', async () => !(await namesOn('/mcp')).includes('hidden__say'))
     expect(await namesOn('/mcp')).toEqual(['kept__echo', 'kept__say', 'program__echo'])

@@ -33,7 +33,7 @@ function checkout(version: number, more = {}): string {
 
 it('applies a folder, and ships it again only after a change', async () => {
   const planned = await quorate('apply', checkout(1), '--dry-run')
-  expect(planned).toMatchObject({ code: 0, stdout: expect.stringContaining('+ add server notes') })
+  expect(planned, planned.stderr).toMatchObject({ code: 0, stdout: expect.stringContaining('+ add server notes') })
   expect(planned.stderr).not.toContain('uploaded')
   const added = await quorate('apply', checkout(1))
   expect(added).toMatchObject({ code: 0, stderr: expect.stringContaining('left out ".env"') })
@@ -76,7 +76,8 @@ it.each([
   [`${entry('code')}  other: { url: 'https://example.org/mcp', timeoutMS: 5 }`, 'timeoutMS: unknown key'],
 ])('refuses a wrong upload, and sends nothing (%#)', async (text, message) => {
   const folder = checkout(1)
-  writeFileSync(path.join(folder, 'z.yaml'), text)
+  // An apply that the cluster refuses may still have claimed the server's name for this file.
+  writeFileSync(path.join(folder, 'z.yaml'), text.replace('notes:', 'refused:'))
   const { code: exitCode, stderr } = await quorate('apply', path.join(folder, 'z.yaml'))
   expect([exitCode, stderr]).toEqual([2, expect.stringContaining(message)])
   expect(stderr).not.toContain('uploaded')

@@ -1,7 +1,7 @@
 /** Packages with several principals, personal credentials, sleep and the trust rule, on one node. */
 import { execFileSync } from 'node:child_process'
 import { readdirSync } from 'node:fs'
-import { describe, expect, it } from 'vitest'
+import { beforeAll, expect, it } from 'vitest'
 import { waitFor } from '../../wait.ts'
 import { apiKeysOf, send, sendUntil } from '../security/principals.ts'
 import { hasSandbox, publish, registry, running, token, usePackageCluster } from './package-bed.ts'
@@ -31,80 +31,92 @@ function settled(name: string) {
 
 const run = async (who: string, name: string, code: string) =>
   (await ok(who, `POST /tools/${name}__read/call`, { arguments: { code } })).result.structuredContent.value
-const entry = { command: 'npx', args: ['-y', 'notes'], package: true, rollout: { healthyMs: 0 } }
+const entryOf = (name: string) => ({ command: 'npx', args: ['-y', name], package: true, rollout: { healthyMs: 0 } })
 
-describe('a package with several users, step by step', { shuffle: false }, () => {
-  it('gives each principal a copy of its own, also of a personal server', async () => {
-    publish('notes', '1.0.0')
-    await ok('admin', 'PUT /credentials/npm', { value: token })
-    const env = { NPM_TOKEN: '${credential:npm}' }
-    await ok('admin', 'POST /servers', { name: 'apart', ...entry, env, isolation: 'principal' })
-    await ok('admin', 'POST /servers', { name: 'mine', ...entry, args: [...entry.args, '--me=${personal:me}'], env })
-    for (const name of ['apart', 'mine']) await settled(name)
-    await registry.stop()
-    for (const who of ['ada', 'bob']) await ok(who, 'PUT /credentials/me?personal=true', { value: `value-of-${who}` })
-    for (const name of ['apart', 'mine']) {
-      await run('ada', name, `fs.writeFileSync(here + 'data', '')`)
-      const hasData = (who: string) => run(who, name, `return fs.existsSync(here + 'data')`)
-      expect([await hasData('ada'), await hasData('bob')]).toEqual([true, false])
-    }
-    expect(await run('bob', 'mine', 'return process.argv.slice(2).join() === "--me=value-of-bob"')).toBe(true)
-    await registry.resume()
-  })
+beforeAll(() => ok('admin', 'PUT /credentials/npm', { value: token }))
 
-  it.runIf(hasSandbox)(
-    "shares a package's unchanged files, and keeps a change with the principal that made it",
-    async () => {
-      const manifest = `here + 'package.json'`
-      const isChanged = (who: string) =>
-        run(who, 'apart', `return fs.readFileSync(${manifest}, 'utf8').endsWith('\\t')`)
-      await run('ada', 'apart', `fs.appendFileSync(${manifest}, '\\t')`)
-      expect([await isChanged('ada'), await isChanged('bob'), await isChanged('ops')]).toEqual([true, false, false])
-      const root = `${running().dataDir}/packages/apart`
-      const copies = readdirSync(root).filter((name) => name.includes('@') && !name.endsWith('@base'))
-      const filesIn = (name) =>
-        readdirSync(`${root}/${name}/code`, { recursive: true, withFileTypes: true }).filter((each) => each.isFile())
-      const counts = copies.map((name) => filesIn(name).length).toSorted((a, b) => a - b)
-      // Without overlays, every user gets a whole copy.
-      const hasOverlays = execFileSync('bwrap', ['--help'], { encoding: 'utf8' }).includes('--overlay')
-      expect(counts).toEqual(hasOverlays ? [0, 0, 2] : Array(3).fill(counts.at(-1)))
-    },
-  )
+it(
+  'gives each principal a copy of its own, and keeps what a user has changed in it',
+  { timeout: 480_000 },
+  async () => {
+    await expectOwnCopies()
+    if (hasSandbox) await expectUnchangedFilesShared()
+    await expectPackageKeptAtRestart()
+  },
+)
 
-  it('does not let an operator give newer code a secret of the admin', async () => {
-    const env = { NPM_TOKEN: '${credential:npm}' }
-    await ok('admin', 'POST /servers', { name: 'secretive', ...entry, env, isolation: 'principal' })
-    await settled('secretive')
-    publish('notes', '2.0.0')
-    const warnings = [expect.stringContaining('was not resolved again')]
-    expect(await ok('ops', 'POST /servers/secretive/restart', {})).toMatchObject({ resolving: false, warnings })
-    await ok('ops', 'PATCH /servers/secretive', { protocol: 'legacy' })
-    await settled('secretive')
-    expect((await ok('ops', 'PATCH /servers/secretive', {})).warnings).toEqual(expect.arrayContaining(warnings))
-    expect(await settled('secretive')).toMatchObject({ version: 2, package: { version: '1.0.0' } })
-    await ok('admin', 'POST /servers/secretive/restart', {})
-    expect(await settled('secretive')).toMatchObject({ version: 3, package: { version: '2.0.0' } })
-  })
+/** Gives each principal a copy of its own, also of a personal server. */
+async function expectOwnCopies() {
+  publish('notes', '1.0.0')
+  const entry = entryOf('notes')
+  const env = { NPM_TOKEN: '${credential:npm}' }
+  await ok('admin', 'POST /servers', { name: 'apart', ...entry, env, isolation: 'principal' })
+  await ok('admin', 'POST /servers', { name: 'mine', ...entry, args: [...entry.args, '--me=${personal:me}'], env })
+  for (const name of ['apart', 'mine']) await settled(name)
+  await registry.stop()
+  for (const who of ['ada', 'bob']) await ok(who, 'PUT /credentials/me?personal=true', { value: `value-of-${who}` })
+  for (const name of ['apart', 'mine']) {
+    await run('ada', name, `fs.writeFileSync(here + 'data', '')`)
+    const hasData = (who: string) => run(who, name, `return fs.existsSync(here + 'data')`)
+    expect([await hasData('ada'), await hasData('bob')]).toEqual([true, false])
+  }
+  expect(await run('bob', 'mine', 'return process.argv.slice(2).join() === "--me=value-of-bob"')).toBe(true)
+  await registry.resume()
+}
 
-  it('keeps the package at a restart if a user has files beside its code', async () => {
-    const warnings = [expect.stringContaining('because it writes files beside its code')]
-    expect(await ok('admin', 'POST /servers/apart/restart', {})).toMatchObject({ resolving: false, warnings })
-    expect(await settled('apart')).toMatchObject({ package: { version: '1.0.0' } })
-  })
+/** Shares a package's unchanged files, and keeps a change with the principal that made it. */
+async function expectUnchangedFilesShared() {
+  const manifest = `here + 'package.json'`
+  const isChanged = (who: string) => run(who, 'apart', `return fs.readFileSync(${manifest}, 'utf8').endsWith('\\t')`)
+  await run('ada', 'apart', `fs.appendFileSync(${manifest}, '\\t')`)
+  expect([await isChanged('ada'), await isChanged('bob'), await isChanged('ops')]).toEqual([true, false, false])
+  const root = `${running().dataDir}/packages/apart`
+  const copies = readdirSync(root).filter((name) => name.includes('@') && !name.endsWith('@base'))
+  const filesIn = (name) =>
+    readdirSync(`${root}/${name}/code`, { recursive: true, withFileTypes: true }).filter((each) => each.isFile())
+  const counts = copies.map((name) => filesIn(name).length).toSorted((a, b) => a - b)
+  // Without overlays, every user gets a whole copy.
+  const hasOverlays = execFileSync('bwrap', ['--help'], { encoding: 'utf8' }).includes('--overlay')
+  expect(counts).toEqual(hasOverlays ? [0, 0, 2] : Array(3).fill(counts.at(-1)))
+}
 
-  it('wakes in the same copy, and leaves neither that nor its home to a later server of the name', async () => {
-    const sleepy = { name: 'sleepy', ...entry, env: { NPM_TOKEN: token }, placement: { idleMs: 300 } }
-    const files = `[here + 'data', process.env.HOME + '/data']`
-    const look = () => run('ada', 'sleepy', `return [version, ...${files}.map((file) => fs.existsSync(file))]`)
-    await ok('ops', 'POST /servers', sleepy)
-    await settled('sleepy')
-    await run('ada', 'sleepy', `for (const file of ${files}) fs.writeFileSync(file, '')`)
-    publish('notes', '3.0.0')
-    await when('sleepy', ({ status }) => status === 'sleeping')
-    expect(await look()).toEqual(['2.0.0', true, true])
-    await ok('ops', 'DELETE /servers/sleepy')
-    await ok('ops', 'POST /servers', sleepy)
-    await settled('sleepy')
-    expect(await look()).toEqual(['3.0.0', false, !hasSandbox])
-  })
+/** Keeps the package at a restart if a user has files beside its code. */
+async function expectPackageKeptAtRestart() {
+  publish('notes', '2.0.0')
+  const warnings = [expect.stringContaining('because it writes files beside its code')]
+  expect(await ok('admin', 'POST /servers/apart/restart', {})).toMatchObject({ resolving: false, warnings })
+  expect(await settled('apart')).toMatchObject({ package: { version: '1.0.0' } })
+}
+
+it('does not let an operator give newer code a secret of the admin', async () => {
+  const env = { NPM_TOKEN: '${credential:npm}' }
+  publish('vault', '1.0.0')
+  await ok('admin', 'POST /servers', { name: 'secretive', ...entryOf('vault'), env, isolation: 'principal' })
+  await settled('secretive')
+  publish('vault', '2.0.0')
+  const warnings = [expect.stringContaining('was not resolved again')]
+  expect(await ok('ops', 'POST /servers/secretive/restart', {})).toMatchObject({ resolving: false, warnings })
+  await ok('ops', 'PATCH /servers/secretive', { protocol: 'legacy' })
+  await settled('secretive')
+  expect((await ok('ops', 'PATCH /servers/secretive', {})).warnings).toEqual(expect.arrayContaining(warnings))
+  expect(await settled('secretive')).toMatchObject({ version: 2, package: { version: '1.0.0' } })
+  await ok('admin', 'POST /servers/secretive/restart', {})
+  expect(await settled('secretive')).toMatchObject({ version: 3, package: { version: '2.0.0' } })
+})
+
+it('wakes in the same copy, and leaves neither that nor its home to a later server of the name', async () => {
+  publish('diary', '2.0.0')
+  const sleepy = { name: 'sleepy', ...entryOf('diary'), env: { NPM_TOKEN: token }, placement: { idleMs: 300 } }
+  const files = `[here + 'data', process.env.HOME + '/data']`
+  const look = () => run('ada', 'sleepy', `return [version, ...${files}.map((file) => fs.existsSync(file))]`)
+  await ok('ops', 'POST /servers', sleepy)
+  await settled('sleepy')
+  await run('ada', 'sleepy', `for (const file of ${files}) fs.writeFileSync(file, '')`)
+  publish('diary', '3.0.0')
+  await when('sleepy', ({ status }) => status === 'sleeping')
+  expect(await look()).toEqual(['2.0.0', true, true])
+  await ok('ops', 'DELETE /servers/sleepy')
+  await ok('ops', 'POST /servers', sleepy)
+  await settled('sleepy')
+  expect(await look()).toEqual(['3.0.0', false, !hasSandbox])
 })
