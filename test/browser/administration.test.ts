@@ -138,10 +138,17 @@ describe('what clients see', () => {
   })
 })
 
-describe('nodes, of which two are removed at the end', { shuffle: false }, () => {
+describe('nodes', () => {
   const members = async () => (await api('raft')).voters
 
-  it('offers each role only what it may do', async () => {
+  it('are managed by the roles that may, from a transfer of leadership to their removal', async () => {
+    await expectActionsByRole()
+    await expectTransfer()
+    await expectRemovals()
+  })
+
+  /** Offers each role only what it may do. */
+  async function expectActionsByRole() {
     await api('kv/seen', 'PUT', 1)
     const operator = await visit('nodes/n3', 'operator')
     await button(operator, 'Drain').waitFor()
@@ -160,25 +167,19 @@ describe('nodes, of which two are removed at the end', { shuffle: false }, () =>
       await expectText(viewer.locator('main'), text)
       expect(await viewer.locator('main :is(button:not(.link), .button)').allInnerTexts(), route).toEqual([])
     }
-  })
+  }
 
-  it('downloads a backup that is whole', async () => {
-    const page = await visit('nodes')
-    const [download] = await Promise.all([page.waitForEvent('download'), act(page, 'Download backup')])
-    expect(download.suggestedFilename()).toMatch(/^quorate-.*\.snapshot$/)
-    const facts = execCliSync(['snapshot', 'inspect', await download.path(), '--json'])
-    expect(String(facts)).toContain((await api('raft')).clusterId)
-  })
-
-  it('transfers leadership from a page that a follower serves', async () => {
+  /** Transfers leadership from a page that a follower serves. */
+  async function expectTransfer() {
     await api('raft/transfer', 'POST', { to: 'n2', forward: true })
     const page = await visit('nodes/n3', 'operator')
     await act(page, 'Transfer leadership')
     await expect.poll(async () => (await api('raft')).leader).toBe('n3')
     await api('raft/transfer', 'POST', { to: 'n1', forward: true })
-  })
+  }
 
-  it('removes a dead node and a running one', async () => {
+  /** Removes a dead node and a running one. */
+  async function expectRemovals() {
     await cluster.node('n3').kill('SIGKILL')
     const page = await visit('nodes/n3')
     await expectText(page.locator('.page-header'), 'down')
@@ -187,5 +188,13 @@ describe('nodes, of which two are removed at the end', { shuffle: false }, () =>
     await link(page, 'n2').click()
     await act(page, 'Remove')
     await expect.poll(members).toEqual(['n1'])
+  }
+
+  it('downloads a backup that is whole', async () => {
+    const page = await visit('nodes')
+    const [download] = await Promise.all([page.waitForEvent('download'), act(page, 'Download backup')])
+    expect(download.suggestedFilename()).toMatch(/^quorate-.*\.snapshot$/)
+    const facts = execCliSync(['snapshot', 'inspect', await download.path(), '--json'])
+    expect(String(facts)).toContain((await api('raft')).clusterId)
   })
 })

@@ -47,7 +47,7 @@ const api = (route, method = 'GET', body?: unknown) => request(`${url}/v1/${rout
 const editorOn = (page) => page.getByRole('textbox', { name: 'Definition', exact: true })
 const replaceIn = async (field, from, to) => field.fill((await field.inputValue()).replace(from, to))
 
-describe('a server, from its first edit to its removal', { shuffle: false }, () => {
+describe('a server', () => {
   const environment = () => readFileSync(startFile, 'utf8')
   const rolledOut = async (version) => {
     await expect
@@ -55,7 +55,15 @@ describe('a server, from its first edit to its removal', { shuffle: false }, () 
       .toMatchObject({ version, updating: false, rollout: { status: 'complete' } })
   }
 
-  it('is edited after a preview, keeps its secret, and is rolled back', async () => {
+  it('is edited, rolled back, scaled and given a credential', async () => {
+    await expectEditAndRollback()
+    await expectScaleAfterConflict()
+    await expectGuardedEdits()
+    await expectCredential()
+  })
+
+  /** Is edited after a preview, keeps its secret, and is rolled back. */
+  async function expectEditAndRollback() {
     const page = await visit('servers/echo')
     const dialog = page.getByRole('dialog')
     await button(page, 'Edit').click()
@@ -83,9 +91,10 @@ describe('a server, from its first edit to its removal', { shuffle: false }, () 
     expect(environment()).toBe('the-real-secret first-greeting')
     const { records } = await api('audit?action=server.rollback')
     expect(records.map(({ target }) => target)).toEqual(['echo', 'echo (dry run)'])
-  })
+  }
 
-  it("is scaled only after a second look if someone else's change came in between", async () => {
+  /** Is scaled only after a second look if someone else's change came in between. */
+  async function expectScaleAfterConflict() {
     const page = await visit('servers/echo')
     const dialog = page.getByRole('dialog')
     await button(page, 'Scale').click()
@@ -106,9 +115,10 @@ describe('a server, from its first edit to its removal', { shuffle: false }, () 
     await expect
       .poll(() => api('servers/echo'))
       .toMatchObject({ domains: ['theirs'], replicas: [{ status: 'ready' }, { status: 'ready' }] })
-  })
+  }
 
-  it('asks before it discards an edit, and offers no edit that would be refused', async () => {
+  /** Asks before it discards an edit, and offers no edit that would be refused. */
+  async function expectGuardedEdits() {
     const page = await visit('servers/echo')
     await button(page, 'Edit').click()
     await button(page, 'JSON').click()
@@ -123,9 +133,10 @@ describe('a server, from its first edit to its removal', { shuffle: false }, () 
     const viewer = await visit('servers/echo', 'viewer')
     await expectText(card(viewer, 'Versions'), 'healthy')
     expect(await viewer.getByRole('button', { name: /Edit|Scale|Roll back/ }).count()).toBe(0)
-  })
+  }
 
-  it('gets a credential, which is replaced only knowingly, and is deleted', async () => {
+  /** Gets a credential, which is replaced only knowingly, and is deleted. */
+  async function expectCredential() {
     const page = await visit('credentials')
     const dialog = page.getByRole('dialog')
     const save = async (opener, fields: Record<string, string>) => {
@@ -154,7 +165,7 @@ describe('a server, from its first edit to its removal', { shuffle: false }, () 
     await act(row(page, 'licence'), 'Delete')
     await expectText(row(page, 'licence'), 'missing')
     await api('servers/echo', 'DELETE')
-  })
+  }
 })
 
 describe('a group', () => {

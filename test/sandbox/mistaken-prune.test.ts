@@ -1,7 +1,7 @@
 /** A CI run prunes the published memory server, which saves beside its code, and an admin undoes that. */
 import { existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs'
 import { buildSync } from 'esbuild'
-import { beforeAll, describe, expect, it } from 'vitest'
+import { beforeAll, expect, it } from 'vitest'
 import { repositoryRoot } from '../../scripts/lib/node-process.ts'
 import { apiKeysOf, keyOf, sendUntil } from '../e2e/security/principals.ts'
 import {
@@ -55,8 +55,11 @@ const call = (who: string, tool: string, input = {}) =>
 const notesOf = async (who: string) =>
   (await call(who, 'read_graph')).result.structuredContent.entities.map((entity) => entity.name)
 
-describe('a mistaken prune', { shuffle: false }, () => {
-  it("undoes the prune with every user's notes", async () => {
+it(
+  "undoes a prune, also after the server was added again, and moves a user's notes",
+  { timeout: 480_000 },
+  async () => {
+    // Undoes the prune with every user's notes.
     await ciApplies({ memory, other })
     for (const who of users)
       await call(who, 'create_entities', { entities: [{ name: who, entityType: 'note', observations: [] }] })
@@ -67,59 +70,57 @@ describe('a mistaken prune', { shuffle: false }, () => {
     await succeeds('server', 'restore', 'memory')
     await ciApplies({ memory, other }, '--take-over')
     for (const who of users) expect(await notesOf(who)).toEqual([who])
-  })
 
-  it('asks before it gives the notes to a server that CI has added again', async () => {
+    // Asks before it gives the notes to a server that CI has added again.
     await ciApplies({ other })
     await ciApplies({ memory, other })
     expect(await notesOf('ada')).toEqual([])
     expect((await admin('server', 'restore', 'memory')).stderr).toMatch(/added again by key:ci.*add --yes/s)
     await succeeds('server', 'restore', 'memory', '--yes')
     for (const who of users) expect(await notesOf(who)).toEqual([who])
-  })
 
-  it("gives a user's notes to a successor", async () => {
+    // Gives a user's notes to a successor.
     expect((await admin('person', 'transfer', 'ada', 'cy')).stderr).toMatch(
       /key:ada -> key:cy: memory.*logins.*add --yes/s,
     )
     await succeeds('person', 'transfer', 'ada', 'cy', '--yes')
     expect([await notesOf('ada'), await notesOf('cy')]).toEqual([[], ['ada']])
-  })
+  },
+)
 
-  it.for([
-    ['a home', '--sandbox', `process.env.HOME + '/data'`],
-    ['a shipped file in a whole copy', '--no-sandbox', `here + 'data'`],
-  ])('moves %s to a namesake, and on to a successor', async ([, flag, file]) => {
-    const add = () =>
-      succeeds(
-        'server',
-        'add',
-        'notes',
-        flag,
-        '--set',
-        'volume=false',
-        '-e',
-        `NPM_TOKEN=${token}`,
-        '--',
-        'npx',
-        '-y',
-        'notes',
-      )
-    const read = (who) => run(who, `return fs.existsSync(${file}) ? fs.readFileSync(${file}, 'utf8') : ''`)
-    publish('notes', '1.0.0', {}, { data: '' })
-    await add()
-    await run('ada', `fs.writeFileSync(${file}, 'hers')`)
-    await succeeds('server', 'remove', 'notes')
-    await add()
-    expect([await read('ada'), await read('cy')]).toEqual(['', ''])
-    await succeeds('server', 'restore', 'notes', '--yes')
-    expect(await read('ada')).toBe('hers')
-    await succeeds('person', 'transfer', 'ada', 'cy', '--yes')
-    expect(await read('cy')).toBe('hers')
-    await succeeds('server', 'remove', 'notes')
-    await succeeds('server', 'volume', 'delete', 'notes', '--user', 'cy', '--yes')
-    expect(await succeeds('server', 'list', '--removed')).not.toMatch(/notes.*user/)
-  })
+it.for([
+  ['a home', '--sandbox', `process.env.HOME + '/data'`],
+  ['a shipped file in a whole copy', '--no-sandbox', `here + 'data'`],
+])('moves %s to a namesake, and on to a successor', async ([, flag, file]) => {
+  const add = () =>
+    succeeds(
+      'server',
+      'add',
+      'notes',
+      flag,
+      '--set',
+      'volume=false',
+      '-e',
+      `NPM_TOKEN=${token}`,
+      '--',
+      'npx',
+      '-y',
+      'notes',
+    )
+  const read = (who) => run(who, `return fs.existsSync(${file}) ? fs.readFileSync(${file}, 'utf8') : ''`)
+  publish('notes', '1.0.0', {}, { data: '' })
+  await add()
+  await run('ada', `fs.writeFileSync(${file}, 'hers')`)
+  await succeeds('server', 'remove', 'notes')
+  await add()
+  expect([await read('ada'), await read('cy')]).toEqual(['', ''])
+  await succeeds('server', 'restore', 'notes', '--yes')
+  expect(await read('ada')).toBe('hers')
+  await succeeds('person', 'transfer', 'ada', 'cy', '--yes')
+  expect(await read('cy')).toBe('hers')
+  await succeeds('server', 'remove', 'notes')
+  await succeeds('server', 'volume', 'delete', 'notes', '--user', 'cy', '--yes')
+  expect(await succeeds('server', 'list', '--removed')).not.toMatch(/notes.*user/)
 })
 
 function copies(): string[] {

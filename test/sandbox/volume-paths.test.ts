@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { describe, expect, it } from 'vitest'
+import { expect, it } from 'vitest'
 import { keyOf, send, sendUntil } from '../e2e/security/principals.ts'
 import { cluster, running } from '../e2e/servers/package-bed.ts'
 import { killNodeOf, run, succeeds, useTeamCluster, volumeOf } from '../e2e/servers/user-volume-bed.ts'
@@ -29,93 +29,101 @@ async function storedInTmp(who: string) {
   return stdout.split('\n').filter((name) => name.startsWith('.sandbox-tmp'))
 }
 
-describe("a volume's paths, step by step", { shuffle: false }, () => {
-  it('shows the volume at /volume wherever a server can learn its path', async () => {
-    await succeeds(
-      'server',
-      'add',
-      'notes',
-      '--upload',
-      upload,
-      '--set',
-      'rollout.healthyMs=0',
-      '--',
-      'node',
-      'main.mjs',
-    )
-    await run('ada', `fs.writeFileSync(dir + '/first', '1')`)
-    await update('-e', 'DATA=${QUORATE_VOLUME}/data')
-    const paths = `const os = await import('node:os')
+it(
+  'a volume keeps its path and its /tmp through kills, updates and what a server leaves behind',
+  { timeout: 600_000 },
+  async () => {
+    await expectOnePath()
+    await expectNodePathLeadsToVolume()
+    await expectNoScratchStored()
+    await expectHomeAndTmpKept()
+    await expectStartDespiteLeftovers()
+    await expectNoLinkFollowed()
+    await expectAdviceOnTmp()
+  },
+)
+
+/** Shows the volume at /volume wherever a server can learn its path. */
+async function expectOnePath() {
+  await succeeds('server', 'add', 'notes', '--upload', upload, '--set', 'rollout.healthyMs=0', '--', 'node', 'main.mjs')
+  await run('ada', `fs.writeFileSync(dir + '/first', '1')`)
+  await update('-e', 'DATA=${QUORATE_VOLUME}/data')
+  const paths = `const os = await import('node:os')
     return [dir, process.env.HOME, process.env.DATA, os.userInfo().homedir, fs.realpathSync(dir), process.cwd(), here, os.tmpdir()]`
-    const [home, code] = ['/volume', '/volume/.package/main']
-    expect(await run('ada', paths)).toEqual([home, home, `${home}/data`, home, home, code, `${code}/`, '/dev/shm'])
-  })
+  const [home, code] = ['/volume', '/volume/.package/main']
+  expect(await run('ada', paths)).toEqual([home, home, `${home}/data`, home, home, code, `${code}/`, '/dev/shm'])
+}
 
-  it("leads the node's own path to the volume", async () => {
-    const { node, owner } = await volumeOf('ada')
-    expect(
-      await run('ada', `return fs.realpathSync('${cluster.node(node).dataDir}/user-volumes/notes@${owner}')`),
-    ).toBe('/volume')
-  })
+/** Leads the node's own path to the volume. */
+async function expectNodePathLeadsToVolume() {
+  const { node, owner } = await volumeOf('ada')
+  expect(await run('ada', `return fs.realpathSync('${cluster.node(node).dataDir}/user-volumes/notes@${owner}')`)).toBe(
+    '/volume',
+  )
+}
 
-  it("stores neither an empty /tmp, nor mount points, scratch files or Java's counters", async () => {
-    await run('ada', `fs.mkdirSync('/tmp/hsperfdata_root'); fs.writeFileSync(process.env.TMPDIR + '/scratch', '')`)
-    expect(await storedInTmp('ada')).toEqual([])
-  })
+/** Stores neither an empty /tmp, nor mount points, scratch files or Java's counters. */
+async function expectNoScratchStored() {
+  await run('ada', `fs.mkdirSync('/tmp/hsperfdata_root'); fs.writeFileSync(process.env.TMPDIR + '/scratch', '')`)
+  expect(await storedInTmp('ada')).toEqual([])
+}
 
-  it('keeps the home and /tmp through a kill, an update and a transfer, apart from other users', async () => {
-    const files = ['/volume/note', '/tmp/budget.xlsx']
-    await run('ada', `for (const file of ${JSON.stringify(files)}) fs.writeFileSync(file, 'kept')`)
-    expect(await storedInTmp('ada')).toEqual(['.sandbox-tmp/', '.sandbox-tmp/budget.xlsx'])
-    const killed = await killNodeOf('ada')
-    expect(await readAll('ada', ...files)).toEqual(['kept', 'kept'])
-    await killed.restart()
-    await update('-e', 'NEW=1', '--set', 'volume.exclude=["**/*.xlsx"]')
-    await run('ada', '')
-    expect(await run('admin', `return fs.existsSync('/tmp/budget.xlsx')`, 'read')).toBe(false)
-    await succeeds('person', 'transfer', 'key:ada', 'key:bob', '--yes')
-    expect(await readAll('bob', ...files)).toEqual(['kept', 'kept'])
-  })
+/** Keeps the home and /tmp through a kill, an update and a transfer, apart from other users. */
+async function expectHomeAndTmpKept() {
+  const files = ['/volume/note', '/tmp/budget.xlsx']
+  await run('ada', `for (const file of ${JSON.stringify(files)}) fs.writeFileSync(file, 'kept')`)
+  expect(await storedInTmp('ada')).toEqual(['.sandbox-tmp/', '.sandbox-tmp/budget.xlsx'])
+  const killed = await killNodeOf('ada')
+  expect(await readAll('ada', ...files)).toEqual(['kept', 'kept'])
+  await killed.restart()
+  await update('-e', 'NEW=1', '--set', 'volume.exclude=["**/*.xlsx"]')
+  await run('ada', '')
+  expect(await run('admin', `return fs.existsSync('/tmp/budget.xlsx')`, 'read')).toBe(false)
+  await succeeds('person', 'transfer', 'key:ada', 'key:bob', '--yes')
+  expect(await readAll('bob', ...files)).toEqual(['kept', 'kept'])
+}
 
-  it('starts although an earlier process has left a socket, or a link in place of /tmp', async () => {
-    const listen = `const server = (await import('node:net')).createServer()
+/** Starts although an earlier process has left a socket, or a link in place of /tmp. */
+async function expectStartDespiteLeftovers() {
+  const listen = `const server = (await import('node:net')).createServer()
     await new Promise((resolve, reject) => server.on('error', reject).listen('/tmp/notes.sock', resolve))`
-    await run('bob', listen)
-    await restart()
-    await run('bob', listen)
-    const outside = directoryWith({})
-    await run(
-      'ada',
-      `fs.renameSync(dir + '/.sandbox-tmp', dir + '/moved'); fs.symlinkSync('${outside}', dir + '/.sandbox-tmp')`,
-    )
-    await restart()
-    await run('ada', `fs.writeFileSync('/tmp/own', '')`)
-    expect(readdirSync(outside)).toEqual([])
-  })
+  await run('bob', listen)
+  await restart()
+  await run('bob', listen)
+  const outside = directoryWith({})
+  await run(
+    'ada',
+    `fs.renameSync(dir + '/.sandbox-tmp', dir + '/moved'); fs.symlinkSync('${outside}', dir + '/.sandbox-tmp')`,
+  )
+  await restart()
+  await run('ada', `fs.writeFileSync('/tmp/own', '')`)
+  expect(readdirSync(outside)).toEqual([])
+}
 
-  it('follows no link that the server has left where a mount point is needed', async () => {
-    const [shown, outside] = [directoryWith({ 'deep/file': 'of the node' }), directoryWith({})]
-    await run(
-      'ada',
-      `fs.mkdirSync('${path.dirname(shown)}', { recursive: true }); fs.symlinkSync('/oldroot${outside}', '${shown}')`,
-    )
-    await update('--read', `${shown}/deep`)
-    expect(await readAll('ada', `${shown}/deep/file`)).toEqual(['of the node'])
-    expect(existsSync(`${outside}/deep`)).toBe(false)
-  })
+/** Follows no link that the server has left where a mount point is needed. */
+async function expectNoLinkFollowed() {
+  const [shown, outside] = [directoryWith({ 'deep/file': 'of the node' }), directoryWith({})]
+  await run(
+    'ada',
+    `fs.mkdirSync('${path.dirname(shown)}', { recursive: true }); fs.symlinkSync('/oldroot${outside}', '${shown}')`,
+  )
+  await update('--read', `${shown}/deep`)
+  expect(await readAll('ada', `${shown}/deep/file`)).toEqual(['of the node'])
+  expect(existsSync(`${outside}/deep`)).toBe(false)
+}
 
-  it('advises volume.tmp when a stale lock fails the start, and when /tmp fills the volume', async () => {
-    await run('ada', `fs.writeFileSync('/tmp/notes.lock', '')`)
-    await update('--set', 'volume.bytesMax=1MiB')
-    const full = await send(running(), 'bob', 'POST /tools/notes__write/call', {
-      arguments: { code: `fs.writeFileSync('/tmp/scratch', Buffer.alloc(2e6, 1))` },
-    })
-    expect(full.text).toContain('quorate server update notes --set volume.tmp=false')
-    await restart()
-    const isAdvice = ({ error }) => error?.message.includes('quorate server update notes --set volume.tmp=false')
-    await sendUntil(running(), 'ada', 'POST /tools/notes__read/call', isAdvice, { arguments: { code: '' } })
-    await update('--set', 'volume.tmp=false')
-    expect(await run('ada', `return [process.env.TMPDIR, fs.existsSync('/tmp/own')]`)).toEqual(['/tmp', false])
-    expect(await run('bob', `return fs.readFileSync(dir + '/.sandbox-tmp/budget.xlsx', 'utf8')`)).toBe('kept')
+/** Advises volume.tmp when a stale lock fails the start, and when /tmp fills the volume. */
+async function expectAdviceOnTmp() {
+  await run('ada', `fs.writeFileSync('/tmp/notes.lock', '')`)
+  await update('--set', 'volume.bytesMax=1MiB')
+  const full = await send(running(), 'bob', 'POST /tools/notes__write/call', {
+    arguments: { code: `fs.writeFileSync('/tmp/scratch', Buffer.alloc(2e6, 1))` },
   })
-})
+  expect(full.text).toContain('quorate server update notes --set volume.tmp=false')
+  await restart()
+  const isAdvice = ({ error }) => error?.message.includes('quorate server update notes --set volume.tmp=false')
+  await sendUntil(running(), 'ada', 'POST /tools/notes__read/call', isAdvice, { arguments: { code: '' } })
+  await update('--set', 'volume.tmp=false')
+  expect(await run('ada', `return [process.env.TMPDIR, fs.existsSync('/tmp/own')]`)).toEqual(['/tmp', false])
+  expect(await run('bob', `return fs.readFileSync(dir + '/.sandbox-tmp/budget.xlsx', 'utf8')`)).toBe('kept')
+}

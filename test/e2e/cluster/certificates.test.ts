@@ -1,7 +1,7 @@
-/** What a node from `create` does when clients must reject its certificate. The tests build on each other. */
+/** What a node from `create` does when clients must reject its certificate. */
 import { X509Certificate } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
-import { afterAll, describe, expect, it } from 'vitest'
+import { afterAll, expect, it } from 'vitest'
 import { waitFor } from '../../wait.ts'
 import { CreatedCluster } from '../created-cluster.ts'
 
@@ -23,46 +23,43 @@ async function untilVerdict(isWanted: (health) => boolean) {
   return JSON.parse(said.stdout).verdict
 }
 
-describe('a node from "create"', { shuffle: false }, () => {
-  it('create uses the cluster secret of its environment, so the node can store secrets', async () => {
-    await cluster.create('a')
-    expect(cluster.read('a', 'secret')).toBe(`${secret}\n`)
-    const entry = JSON.stringify({
-      url: 'https://mcp.invalid',
-      headers: { authorization: 'Bearer abc' },
-      disabled: true,
-    })
-    expect(await cluster.run(['server', 'add', 'api', entry, '--no-wait'])).toMatchObject({ code: 0 })
-    await untilVerdict(({ state }) => state === 'healthy')
-    nodeEnv = {}
+it('a node from "create" renews a certificate from the future, and reports one that it cannot renew', async () => {
+  // `create` uses the cluster secret of its environment, so the node can store secrets.
+  await cluster.create('a')
+  expect(cluster.read('a', 'secret')).toBe(`${secret}\n`)
+  const entry = JSON.stringify({
+    url: 'https://mcp.invalid',
+    headers: { authorization: 'Bearer abc' },
+    disabled: true,
   })
+  expect(await cluster.run(['server', 'add', 'api', entry, '--no-wait'])).toMatchObject({ code: 0 })
+  await untilVerdict(({ state }) => state === 'healthy')
+  nodeEnv = {}
 
-  it('renews a certificate that was made while the clock was ahead', async () => {
-    await cluster.stop('a', 'SIGTERM')
-    const shift = `${cluster.root}/ahead.cjs`
-    writeFileSync(shift, `const { now } = Date; Date.now = () => now() + ${400 * dayMs}`)
-    nodeEnv = { NODE_OPTIONS: `--require ${shift}` }
-    await cluster.start('a')
-    await waitFor('a certificate from the future', () => leafStart() > Date.now(), 90_000)
-    await cluster.stop('a', 'SIGTERM')
-    nodeEnv = {}
-    await cluster.start('a')
-    await untilVerdict(({ state }) => state === 'healthy')
-  })
+  // Renews a certificate that was made while the clock was ahead.
+  await cluster.stop('a', 'SIGTERM')
+  const shift = `${cluster.root}/ahead.cjs`
+  writeFileSync(shift, `const { now } = Date; Date.now = () => now() + ${400 * dayMs}`)
+  nodeEnv = { NODE_OPTIONS: `--require ${shift}` }
+  await cluster.start('a')
+  await waitFor('a certificate from the future', () => leafStart() > Date.now(), 90_000)
+  await cluster.stop('a', 'SIGTERM')
+  nodeEnv = {}
+  await cluster.start('a')
+  await untilVerdict(({ state }) => state === 'healthy')
 
-  it('reports an advertised name that the CA may not certify', async () => {
-    await cluster.stop('a', 'SIGTERM')
-    const advertise = `advertise:\n  http: elsewhere.invalid:${await cluster.portOf('a')}\n`
-    writeFileSync(cluster.at('a', 'cluster.yaml'), cluster.read('a', 'cluster.yaml') + advertise)
-    await cluster.start('a')
-    expect(await untilVerdict(({ problems }) => problems[0]?.advice.includes('cannot renew'))).toMatchObject({
-      state: 'degraded',
-      problems: [
-        {
-          message: expect.stringContaining('not valid for elsewhere.invalid'),
-          advice: expect.stringContaining('put an IP address in advertise.http'),
-        },
-      ],
-    })
+  // Reports an advertised name that the CA may not certify.
+  await cluster.stop('a', 'SIGTERM')
+  const advertise = `advertise:\n  http: elsewhere.invalid:${await cluster.portOf('a')}\n`
+  writeFileSync(cluster.at('a', 'cluster.yaml'), cluster.read('a', 'cluster.yaml') + advertise)
+  await cluster.start('a')
+  expect(await untilVerdict(({ problems }) => problems[0]?.advice.includes('cannot renew'))).toMatchObject({
+    state: 'degraded',
+    problems: [
+      {
+        message: expect.stringContaining('not valid for elsewhere.invalid'),
+        advice: expect.stringContaining('put an IP address in advertise.http'),
+      },
+    ],
   })
 })

@@ -1,5 +1,5 @@
 import { appendFileSync, readFileSync, truncateSync } from 'node:fs'
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, expect, it } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import type { LocalCluster, LocalNode } from '../../../scripts/lib/local-cluster.ts'
 import { Random } from '../../../src/std/random.ts'
@@ -61,76 +61,75 @@ async function quarantineOf(node: LocalNode): Promise<{ why: string; over: boole
   return (await getJson(`${node.url}/v1/status`))['quarantine'] as { why: string; over: boolean } | null
 }
 
-describe('a cluster whose files grow from one damage to the next', { shuffle: false }, () => {
-  describe('a node whose files are damaged while it is down', () => {
-    const cases: [FileKind, 'flip' | 'cut', { readonly isSeen: boolean }][] = [
-      ['log', 'flip', { isSeen: true }],
-      ['log', 'cut', { isSeen: true }],
-      ['table', 'flip', { isSeen: true }],
-      ['current', 'cut', { isSeen: true }],
-      ['manifest', 'flip', { isSeen: true }],
-      // The file has two slots, and one may still be intact.
-      ['vote', 'flip', { isSeen: false }],
-      ['vote', 'cut', { isSeen: false }],
-      ['snapshot', 'flip', { isSeen: true }],
-    ]
-    it.each(cases)('loses nothing, and counts toward the quorum again: %s, %s', async (kind, how, { isSeen }) => {
-      await writeMany(40)
-      const target = cluster.nodes[random.below(3)]
-      if (target === undefined) throw new Error('there are three nodes')
-      const others = cluster.nodes.filter((node) => node !== target)
-      await target.kill('SIGKILL')
-      const files = filesOf(target.dataDir, kind)
-      const file = files[random.below(files.length)]
-      if (file === undefined) throw new Error(`${target.id} has no file of kind ${kind}`)
-      const what = `seed ${seed}: ${target.id}: ${damageFile(file, { how, seed: random.uint32() })}`
-      await writeMany(5)
-      await target.restart()
-      const quarantine = await waitFor(`the repair: ${what}`, async () => {
-        const found = await quarantineOf(target)
-        return found?.over === false ? null : { found }
-      })
-      expect(!isSeen || quarantine.found?.over === true, what).toBe(true)
-      const dying = others[random.below(2)]
-      await dying?.kill('SIGKILL')
-      await expectAll(target)
-      await writeMany(1)
-      await dying?.restart()
-    })
+const cases: [FileKind, 'flip' | 'cut', { readonly isSeen: boolean }][] = [
+  ['log', 'flip', { isSeen: true }],
+  ['log', 'cut', { isSeen: true }],
+  ['table', 'flip', { isSeen: true }],
+  ['current', 'cut', { isSeen: true }],
+  ['manifest', 'flip', { isSeen: true }],
+  // The file has two slots, and one may still be intact.
+  ['vote', 'flip', { isSeen: false }],
+  ['vote', 'cut', { isSeen: false }],
+  ['snapshot', 'flip', { isSeen: true }],
+]
 
-    it('had every kind of file', () => {
-      for (const kind of fileKinds) expect(filesOf(cluster.node('n1').dataDir, kind)).not.toEqual([])
-    })
-  })
-
-  describe('all nodes, killed at once', () => {
-    it('lose nothing when unsynced data is missing or corrupt', async () => {
-      await writeMany(20)
-      // The last batches hold only the commit index, which is never synced by itself.
-      await waitFor('rest', async () => {
-        const views = await Promise.all(cluster.nodes.map((node) => getJson(`${node.url}/v1/raft`)))
-        return views.every(
-          (view) => view['commitIndex'] === view['lastIndex'] && view['lastIndex'] === views[0]?.['lastIndex'],
-        )
-      })
-      // Earlier damage is reported until the start after the one that repaired it.
-      const before = await Promise.all(cluster.nodes.map(quarantineOf))
-      await Promise.all(cluster.nodes.map((node) => node.kill('SIGKILL')))
-      for (const [at, node] of cluster.nodes.entries()) {
-        const file = filesOf(node.dataDir, 'log').at(-1)
-        if (file === undefined) throw new Error(`${node.id} has no log`)
-        const cutFrom = unsyncedFrom(file)
-        if (at === 0) truncateSync(file, cutFrom)
-        else appendFileSync(file, Buffer.from(Array.from({ length: 50 }, () => (at === 1 ? 0 : random.below(256)))))
-      }
-      await Promise.all(cluster.nodes.map((node) => node.restart()))
-      for (const node of cluster.nodes) await expectAll(node)
-      for (const [at, node] of cluster.nodes.entries())
-        expect([null, before[at]]).toContainEqual(await quarantineOf(node))
-      await writeMany(1)
-    })
-  })
+// Each damage adds to the files, so that the later ones find tables and snapshots.
+it('a cluster loses nothing when files of one node are damaged, or unsynced data of all', async () => {
+  for (const [kind, how, { isSeen }] of cases) await expectRepair(kind, how, isSeen)
+  for (const kind of fileKinds) expect(filesOf(cluster.node('n1').dataDir, kind)).not.toEqual([])
+  await expectNoLossAfterKillOfAll()
 })
+
+/** A node whose file is damaged while it is down loses nothing, and counts toward the quorum again. */
+async function expectRepair(kind: FileKind, how: 'flip' | 'cut', isSeen: boolean): Promise<void> {
+  await writeMany(40)
+  const target = cluster.nodes[random.below(3)]
+  if (target === undefined) throw new Error('there are three nodes')
+  const others = cluster.nodes.filter((node) => node !== target)
+  await target.kill('SIGKILL')
+  const files = filesOf(target.dataDir, kind)
+  const file = files[random.below(files.length)]
+  if (file === undefined) throw new Error(`${target.id} has no file of kind ${kind}`)
+  const what = `seed ${seed}: ${target.id}: ${damageFile(file, { how, seed: random.uint32() })}`
+  await writeMany(5)
+  await target.restart()
+  const quarantine = await waitFor(`the repair: ${what}`, async () => {
+    const found = await quarantineOf(target)
+    return found?.over === false ? null : { found }
+  })
+  expect(!isSeen || quarantine.found?.over === true, what).toBe(true)
+  const dying = others[random.below(2)]
+  await dying?.kill('SIGKILL')
+  await expectAll(target)
+  await writeMany(1)
+  await dying?.restart()
+}
+
+/** Nodes that are killed at once lose nothing when unsynced data is missing or corrupt. */
+async function expectNoLossAfterKillOfAll(): Promise<void> {
+  await writeMany(20)
+  // The last batches hold only the commit index, which is never synced by itself.
+  await waitFor('rest', async () => {
+    const views = await Promise.all(cluster.nodes.map((node) => getJson(`${node.url}/v1/raft`)))
+    return views.every(
+      (view) => view['commitIndex'] === view['lastIndex'] && view['lastIndex'] === views[0]?.['lastIndex'],
+    )
+  })
+  // Earlier damage is reported until the start after the one that repaired it.
+  const before = await Promise.all(cluster.nodes.map(quarantineOf))
+  await Promise.all(cluster.nodes.map((node) => node.kill('SIGKILL')))
+  for (const [at, node] of cluster.nodes.entries()) {
+    const file = filesOf(node.dataDir, 'log').at(-1)
+    if (file === undefined) throw new Error(`${node.id} has no log`)
+    const cutFrom = unsyncedFrom(file)
+    if (at === 0) truncateSync(file, cutFrom)
+    else appendFileSync(file, Buffer.from(Array.from({ length: 50 }, () => (at === 1 ? 0 : random.below(256)))))
+  }
+  await Promise.all(cluster.nodes.map((node) => node.restart()))
+  for (const node of cluster.nodes) await expectAll(node)
+  for (const [at, node] of cluster.nodes.entries()) expect([null, before[at]]).toContainEqual(await quarantineOf(node))
+  await writeMany(1)
+}
 
 /**
  * The offset of the trailing batches in LevelDB's log that hold only the head record, and so were never synced. A

@@ -2,7 +2,7 @@
  * Follows the guides for the most common operating tasks on one cluster, and checks the output that they show. The
  * nodes run in the foreground, so this file does what systemd would. test/hosts has real services.
  */
-import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
+import { afterAll, beforeAll, expect, it, vi } from 'vitest'
 import { expectShown, guideSteps, type GuideStep } from '../../guide-output.ts'
 import { CreatedCluster } from '../created-cluster.ts'
 
@@ -48,52 +48,61 @@ beforeAll(async () => {
 })
 afterAll(() => cluster.close())
 
-describe('an operator who follows the guides', { shuffle: false }, () => {
-  it('reboots a machine', async () => {
-    const [, reboot, meanwhile, ...rest] = guideSteps(membership, 'Reboot a machine')
-    expect(rest).toEqual([])
-    await follow(healthy)
-    await follow(reboot, 'c')
-    await follow(meanwhile)
-    await cluster.start('c')
-    await follow(healthy)
-  })
-
-  it('replaces a dead machine', async () => {
-    const [before, token, join, ...rest] = guideSteps(membership, 'Replace a dead machine')
-    expect(rest).toEqual([])
-    await cluster.stop('c')
-    await follow(before)
-    await follow(token)
-    await follow(join, 'd')
-    await follow(healthy)
-  })
-
-  it('restores a backup', async () => {
-    await cluster.json('kv', 'put', 'price', '1')
-    await follow(guideSteps(backup, 'Save a snapshot')[0])
-    await cluster.json('kv', 'put', 'price', '2')
-
-    const [stop, restore, start, join] = guideSteps(backup, 'Restore')
-    await Promise.all(['a', 'b', 'd'].map((machine) => follow(stop, machine)))
-    await follow(restore)
-    await follow(start)
-    await follow(join, 'b')
-    await follow({ ...join, shown: join.shown.replaceAll('n2', 'n3') }, 'd')
-    await follow(healthy)
-    expect((await cluster.inTerminal(['kv', 'get', 'price'])).trim()).toBe('1')
-  })
-
-  it('rebuilds the cluster from one survivor', async () => {
-    const [recover] = guideSteps(backup, 'Lost quorum')
-    const [stop, , start, join] = guideSteps(backup, 'Restore')
-    await Promise.all(['a', 'b', 'd'].map((machine) => follow(stop, machine)))
-    const commands = `${recover.commands.trim().replace('cluster.yaml', '/etc/quorate/cluster.yaml')} --yes`
-    await follow({ ...recover, commands })
-    await follow(start)
-    await follow(join, 'b')
-    await follow({ ...join, shown: join.shown.replaceAll('n2', 'n3') }, 'd')
-    await follow(healthy)
-    expect((await cluster.inTerminal(['kv', 'get', 'price'])).trim()).toBe('1')
-  })
+it('an operator follows the guides from a reboot to a lost quorum', { timeout: 600_000 }, async () => {
+  await expectReboot()
+  await expectReplacement()
+  await expectRestore()
+  await expectRebuildFromSurvivor()
 })
+
+/** Reboots a machine. */
+async function expectReboot() {
+  const [, reboot, meanwhile, ...rest] = guideSteps(membership, 'Reboot a machine')
+  expect(rest).toEqual([])
+  await follow(healthy)
+  await follow(reboot, 'c')
+  await follow(meanwhile)
+  await cluster.start('c')
+  await follow(healthy)
+}
+
+/** Replaces a dead machine. */
+async function expectReplacement() {
+  const [before, token, join, ...rest] = guideSteps(membership, 'Replace a dead machine')
+  expect(rest).toEqual([])
+  await cluster.stop('c')
+  await follow(before)
+  await follow(token)
+  await follow(join, 'd')
+  await follow(healthy)
+}
+
+/** Restores a backup. */
+async function expectRestore() {
+  await cluster.json('kv', 'put', 'price', '1')
+  await follow(guideSteps(backup, 'Save a snapshot')[0])
+  await cluster.json('kv', 'put', 'price', '2')
+
+  const [stop, restore, start, join] = guideSteps(backup, 'Restore')
+  await Promise.all(['a', 'b', 'd'].map((machine) => follow(stop, machine)))
+  await follow(restore)
+  await follow(start)
+  await follow(join, 'b')
+  await follow({ ...join, shown: join.shown.replaceAll('n2', 'n3') }, 'd')
+  await follow(healthy)
+  expect((await cluster.inTerminal(['kv', 'get', 'price'])).trim()).toBe('1')
+}
+
+/** Rebuilds the cluster from one survivor. */
+async function expectRebuildFromSurvivor() {
+  const [recover] = guideSteps(backup, 'Lost quorum')
+  const [stop, , start, join] = guideSteps(backup, 'Restore')
+  await Promise.all(['a', 'b', 'd'].map((machine) => follow(stop, machine)))
+  const commands = `${recover.commands.trim().replace('cluster.yaml', '/etc/quorate/cluster.yaml')} --yes`
+  await follow({ ...recover, commands })
+  await follow(start)
+  await follow(join, 'b')
+  await follow({ ...join, shown: join.shown.replaceAll('n2', 'n3') }, 'd')
+  await follow(healthy)
+  expect((await cluster.inTerminal(['kv', 'get', 'price'])).trim()).toBe('1')
+}

@@ -2,7 +2,7 @@ import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import type { Client } from '@modelcontextprotocol/sdk/client/index.js'
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import type { LocalCluster, LocalNode } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
@@ -66,41 +66,50 @@ afterAll(async () => {
   await rm(dir, { recursive: true, force: true })
 })
 
-describe('a cluster under load', { shuffle: false }, () => {
-  it('three nodes are upgraded one by one to another wire version, and one is rolled back, without interruption', async () => {
-    for (const node of cluster.nodes) await load.without(node, () => node.restart(newCli))
-    for (const node of cluster.nodes) expect(await said(node, 'greeted', 'wire'), node.id).toContain(3)
-    const [first] = cluster.nodes
-    if (first !== undefined) await load.without(first, () => first.restart(builtCli))
-    expect(await said(first, 'peer-connected', 'wire')).toEqual(expect.arrayContaining([2]))
-    // No node was sent a frame that it cannot read, and messages with extra fields were accepted.
-    for (const node of cluster.nodes) {
-      expect(await said(node, 'frame-rejected', 'why'), node.id).toEqual([])
-      expect(await said(node, 'call-frame-malformed', 'why'), node.id).toEqual([])
-    }
-    expect(await load.flaws()).toEqual([])
-  })
+it(
+  'a cluster under load moves to another wire version, and refuses a build that is too far ahead',
+  { timeout: 600_000 },
+  async () => {
+    await expectRollingUpgrade()
+    await expectIncompatibleBuildRefused()
+  },
+)
 
-  it('a build with no common wire version exits with advice, which the others log too as they keep running', async () => {
-    const last = cluster.node('n3')
-    await load.without(last, async () => {
-      await last.kill('SIGTERM')
-      const file = JSON.parse(await readFile(path.join(cluster.dir, 'n3/cluster.yaml'), 'utf8'))
-      const far = await startProcess(dir, file, 'export WIRE=4;', newCli)
-      onTestFinished(() => far.end('SIGKILL'))
-      expect(await far.waitExit()).toBe(1)
-      expect(far.said()).toContain('this node speaks wire version 4 and the other wire version')
-      const logs = await Promise.all(cluster.nodes.slice(0, 2).map(({ logFile }) => readFile(logFile, 'utf8')))
-      for (const log of [far.said(), ...logs]) {
-        expect(log).toMatch(/peer-refused.*incompatible-version/)
-        expect(log).toContain('upgrade the older node through a release that speaks both')
-      }
-      for (const node of cluster.nodes.slice(0, 2)) expect((await request(`${node.url}/readyz`)).status).toBe(200)
-      await last.restart(newCli)
-    })
-    expect(await load.flaws()).toEqual([])
+/** Three nodes are upgraded one by one to another wire version, and one is rolled back, without interruption. */
+async function expectRollingUpgrade() {
+  for (const node of cluster.nodes) await load.without(node, () => node.restart(newCli))
+  for (const node of cluster.nodes) expect(await said(node, 'greeted', 'wire'), node.id).toContain(3)
+  const [first] = cluster.nodes
+  if (first !== undefined) await load.without(first, () => first.restart(builtCli))
+  expect(await said(first, 'peer-connected', 'wire')).toEqual(expect.arrayContaining([2]))
+  // No node was sent a frame that it cannot read, and messages with extra fields were accepted.
+  for (const node of cluster.nodes) {
+    expect(await said(node, 'frame-rejected', 'why'), node.id).toEqual([])
+    expect(await said(node, 'call-frame-malformed', 'why'), node.id).toEqual([])
+  }
+  expect(await load.flaws()).toEqual([])
+}
+
+/** A build with no common wire version exits with advice, which the others log too as they keep running. */
+async function expectIncompatibleBuildRefused() {
+  const last = cluster.node('n3')
+  await load.without(last, async () => {
+    await last.kill('SIGTERM')
+    const file = JSON.parse(await readFile(path.join(cluster.dir, 'n3/cluster.yaml'), 'utf8'))
+    const far = await startProcess(dir, file, 'export WIRE=4;', newCli)
+    onTestFinished(() => far.end('SIGKILL'))
+    expect(await far.waitExit()).toBe(1)
+    expect(far.said()).toContain('this node speaks wire version 4 and the other wire version')
+    const logs = await Promise.all(cluster.nodes.slice(0, 2).map(({ logFile }) => readFile(logFile, 'utf8')))
+    for (const log of [far.said(), ...logs]) {
+      expect(log).toMatch(/peer-refused.*incompatible-version/)
+      expect(log).toContain('upgrade the older node through a release that speaks both')
+    }
+    for (const node of cluster.nodes.slice(0, 2)) expect((await request(`${node.url}/readyz`)).status).toBe(200)
+    await last.restart(newCli)
   })
-})
+  expect(await load.flaws()).toEqual([])
+}
 
 /** One field of each log line of that event, across the node's restarts. */
 async function said(node: LocalNode | undefined, event: string, field: string): Promise<unknown[]> {

@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, expect, it } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { untilHealthy } from '../../../scripts/lib/unreliable-servers.ts'
 import { waitFor } from '../../wait.ts'
@@ -60,56 +60,50 @@ it.each([
   })
 })
 
-describe('the history and the alerts of one cluster', { shuffle: false }, () => {
-  it('records calls, and reports the latency that another node saw', async () => {
-    await send(n1, '/v1/tools/echo__meta/call', { arguments: { fail: true } })
-    await Promise.all([1, 2, 3].map(() => send(n2, '/v1/tools/echo__meta/call', { arguments: { ms: 200 } })))
-    await notified({ rule: 'high_latency', subject: 'echo', state: 'firing', node: 'n1' })
-    expect(hook.posts[0]).toMatchObject({ path: '/hook', headers: { authorization: 'Bearer open' } })
-    await waitFor('the slow calls', async () => (await peaks(n1, 'metric=latency_p95&server=echo'))[0] > 170)
-    expect(await peaks(n2, 'metric=error_rate&by=node')).toEqual([1, 0])
-    expect(await cli(n2, 'history', 'show', 'resource_capacity', '--from', '30d')).toMatch(
-      /Z\tresource_capacity\t-\tgpu\t4\n$/,
-    )
-    if (process.platform === 'linux')
-      await waitFor("the server's memory", async () => (await peaks(n2, 'metric=memory&server=echo'))[0] > 1e6)
-  })
+it('records history and alerts through a webhook outage, a lost quorum and a restart', async () => {
+  // Records calls, and reports the latency that another node saw.
+  await send(n1, '/v1/tools/echo__meta/call', { arguments: { fail: true } })
+  await Promise.all([1, 2, 3].map(() => send(n2, '/v1/tools/echo__meta/call', { arguments: { ms: 200 } })))
+  await notified({ rule: 'high_latency', subject: 'echo', state: 'firing', node: 'n1' })
+  expect(hook.posts[0]).toMatchObject({ path: '/hook', headers: { authorization: 'Bearer open' } })
+  await waitFor('the slow calls', async () => (await peaks(n1, 'metric=latency_p95&server=echo'))[0] > 170)
+  expect(await peaks(n2, 'metric=error_rate&by=node')).toEqual([1, 0])
+  expect(await cli(n2, 'history', 'show', 'resource_capacity', '--from', '30d')).toMatch(
+    /Z\tresource_capacity\t-\tgpu\t4\n$/,
+  )
+  if (process.platform === 'linux')
+    await waitFor("the server's memory", async () => (await peaks(n2, 'metric=memory&server=echo'))[0] > 1e6)
 
-  it('reports a stuck run and the resource that it holds, through a webhook outage', async () => {
-    hook.status = 503
-    await expect(cli(n1, 'alert', 'test')).rejects.toThrow('the alert webhook failed (HTTP 503)')
-    const steps = { hang: { tool: 'echo__meta', arguments: { ms: 600_000 }, resources: { gpu: 2 }, idempotent: true } }
-    await send(n1, '/v1/workflows/hang', { name: 'hang', steps }, 'PUT')
-    const run = String((await send(n1, '/v1/workflows/hang/runs', {})).body['id'])
-    await waitFor('the warning', async () => JSON.stringify(await getJson(`${n1.url}/v1/status`)).includes('HTTP 503'))
-    hook.status = 200
-    const firing = [await notified({ rule: 'run_stuck', subject: run }), await notified({ subject: 'n1/gpu' })]
-    await waitFor('the GPUs in history', async () => (await peaks(n2, 'metric=resource_used'))[0] === 2)
-    expect(await cli(n2, 'alert', 'list')).toContain('resource_exhaustion\tn1/gpu\tfiring')
-    await send(n1, `/v1/runs/${run}/cancel`, {})
-    for (const { dedupKey } of firing) await notified({ dedupKey, state: 'resolved' })
-  })
+  // Reports a stuck run and the resource that it holds, through a webhook outage.
+  hook.status = 503
+  await expect(cli(n1, 'alert', 'test')).rejects.toThrow('the alert webhook failed (HTTP 503)')
+  const steps = { hang: { tool: 'echo__meta', arguments: { ms: 600_000 }, resources: { gpu: 2 }, idempotent: true } }
+  await send(n1, '/v1/workflows/hang', { name: 'hang', steps }, 'PUT')
+  const run = String((await send(n1, '/v1/workflows/hang/runs', {})).body['id'])
+  await waitFor('the warning', async () => JSON.stringify(await getJson(`${n1.url}/v1/status`)).includes('HTTP 503'))
+  hook.status = 200
+  const firing = [await notified({ rule: 'run_stuck', subject: run }), await notified({ subject: 'n1/gpu' })]
+  await waitFor('the GPUs in history', async () => (await peaks(n2, 'metric=resource_used'))[0] === 2)
+  expect(await cli(n2, 'alert', 'list')).toContain('resource_exhaustion\tn1/gpu\tfiring')
+  await send(n1, `/v1/runs/${run}/cancel`, {})
+  for (const { dedupKey } of firing) await notified({ dedupKey, state: 'resolved' })
 
-  it('alerts and serves history without a quorum, and keeps both across a restart', async () => {
-    hook.posts.length = 0
-    await n1.kill('SIGKILL')
-    const rules = ['no_quorum', 'node_down', 'server_down']
-    for (const rule of rules) await notified({ rule, state: 'firing', node: 'n2' })
-    expect(await cli(n2, 'status')).toContain('alert\tnode_down n1: node n1 is unreachable')
-    expect(await history(n2, '')).toMatchObject({ unreachable: ['n1'] })
+  // Alerts and serves history without a quorum, and keeps both across a restart.
+  hook.posts.length = 0
+  await n1.kill('SIGKILL')
+  const rules = ['no_quorum', 'node_down', 'server_down']
+  for (const rule of rules) await notified({ rule, state: 'firing', node: 'n2' })
+  expect(await cli(n2, 'status')).toContain('alert\tnode_down n1: node n1 is unreachable')
+  expect(await history(n2, '')).toMatchObject({ unreachable: ['n1'] })
 
-    hook.status = 503
-    await n1.restart()
-    await waitFor(
-      'the recovery',
-      async () => !JSON.stringify(await getJson(`${n2.url}/v1/alerts`)).includes('critical'),
-    )
-    await n2.kill('SIGTERM')
-    hook.posts.length = 0
-    hook.status = 200
-    await n2.restart()
-    for (const rule of rules) await notified({ rule, state: 'resolved', node: 'n2' })
-    await untilHealthy(n2, 'echo', 1)
-    expect((await peaks(n2, 'metric=latency_p95&node=n2&from=7d'))[0]).toBeGreaterThan(170)
-  }, 120_000)
+  hook.status = 503
+  await n1.restart()
+  await waitFor('the recovery', async () => !JSON.stringify(await getJson(`${n2.url}/v1/alerts`)).includes('critical'))
+  await n2.kill('SIGTERM')
+  hook.posts.length = 0
+  hook.status = 200
+  await n2.restart()
+  for (const rule of rules) await notified({ rule, state: 'resolved', node: 'n2' })
+  await untilHealthy(n2, 'echo', 1)
+  expect((await peaks(n2, 'metric=latency_p95&node=n2&from=7d'))[0]).toBeGreaterThan(170)
 })

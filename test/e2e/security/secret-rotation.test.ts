@@ -1,6 +1,6 @@
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import path from 'node:path'
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, expect, it } from 'vitest'
 import { startLocalCluster, type LocalCluster, type LocalNode } from '../../../scripts/lib/local-cluster.ts'
 import { waitFor } from '../../wait.ts'
 import { api, editConfig, fixture, hostsOf } from '../server-api.ts'
@@ -36,63 +36,59 @@ beforeAll(async () => {
 
 afterAll(() => cluster.stop())
 
-describe('three rotations, one after the other', { shuffle: false }, () => {
-  it('rotates under load without closing a link, and stores the secret in one file only', async () => {
-    const load = new WriteLoad(cluster.nodes, 'load')
-    load.start()
-    const { stdout } = await rotate('second')
-    await load.stop()
-    expect(stdout.match(/current/g)).toHaveLength(4)
-    expect(load.failures).toEqual([])
-    expect(load.acknowledged.size).toBeGreaterThan(0)
-    const secret = readFileSync(fileOf('second'), 'utf8').trim()
-    for (const node of [...cluster.nodes, n4]) {
-      expect(logOf(node)).not.toMatch(new RegExp(`peer-disconnected|${secret}`))
-      expect(statSync(path.join(node.dataDir, 'secrets.json')).mode & 0o777).toBe(0o600)
-    }
-    expect((await api(n1, 'GET /tokens')).body.tokens).toMatchObject([{ status: 'revoked' }])
-    await n4.kill('SIGKILL')
-    const holders = readdirSync(n4.dataDir, { recursive: true, withFileTypes: true }).filter(
-      (entry) => entry.isFile() && readFileSync(path.join(entry.parentPath, entry.name)).includes(secret),
-    )
-    expect(holders.map(({ name }) => name)).toEqual(['secrets.json'])
-    await n4.restart()
-  })
+it('a cluster rotates its secret three times, and then admits a node', async () => {
+  // Rotates under load without closing a link, and stores the secret in one file only.
+  const load = new WriteLoad(cluster.nodes, 'load')
+  load.start()
+  const { stdout } = await rotate('second')
+  await load.stop()
+  expect(stdout.match(/current/g)).toHaveLength(4)
+  expect(load.failures).toEqual([])
+  expect(load.acknowledged.size).toBeGreaterThan(0)
+  const secret = readFileSync(fileOf('second'), 'utf8').trim()
+  for (const node of [...cluster.nodes, n4]) {
+    expect(logOf(node)).not.toMatch(new RegExp(`peer-disconnected|${secret}`))
+    expect(statSync(path.join(node.dataDir, 'secrets.json')).mode & 0o777).toBe(0o600)
+  }
+  expect((await api(n1, 'GET /tokens')).body.tokens).toMatchObject([{ status: 'revoked' }])
+  await n4.kill('SIGKILL')
+  const holders = readdirSync(n4.dataDir, { recursive: true, withFileTypes: true }).filter(
+    (entry) => entry.isFile() && readFileSync(path.join(entry.parentPath, entry.name)).includes(secret),
+  )
+  expect(holders.map(({ name }) => name)).toEqual(['secrets.json'])
+  await n4.restart()
 
-  it('waits for a node that is down, which then starts with its original file', async () => {
-    await stopN3()
-    await expect(rotate('third', '--wait-ms', '0')).rejects.toThrow(/still waiting for.*n3/)
-    await untilStates('installed,installed,pending,installed')
-    expect((await api(n1, 'POST /tokens', {})).status).toBe(409)
-    await n3.restart()
-    await untilStates('current,current,current,current')
-    expect(logOf(n3)).toContain('secret-outdated')
-  })
+  // Waits for a node that is down, which then starts with its original file.
+  await stopN3()
+  await expect(rotate('third', '--wait-ms', '0')).rejects.toThrow(/still waiting for.*n3/)
+  await untilStates('installed,installed,pending,installed')
+  expect((await api(n1, 'POST /tokens', {})).status).toBe(409)
+  await n3.restart()
+  await untilStates('current,current,current,current')
+  expect(logOf(n3)).toContain('secret-outdated')
 
-  it('locks out a node that was skipped until it gets the new file', async () => {
-    await stopN3()
-    expect((await rotate('fourth', '--force')).stderr).toContain('start n3 with the new secret file')
-    const from = logOf(n3).length
-    const started = n3.restart().then(
-      () => true,
-      () => false,
-    )
-    await waitFor('a refusal', () => logOf(n3).includes('wrong-secret', from))
-    await n3.kill('SIGKILL')
-    expect(await started).toBe(false)
-    editConfig(n3, (config) => (config.cluster.secretFile = fileOf('fourth')))
-    await n3.restart()
-    await untilStates('current,current,current,current')
-    expect(existsSync(path.join(n3.dataDir, 'secrets.json'))).toBe(false)
+  // Locks out a node that was skipped until it gets the new file.
+  await stopN3()
+  expect((await rotate('fourth', '--force')).stderr).toContain('start n3 with the new secret file')
+  const from = logOf(n3).length
+  const started = n3.restart().then(
+    () => true,
+    () => false,
+  )
+  await waitFor('a refusal', () => logOf(n3).includes('wrong-secret', from))
+  await n3.kill('SIGKILL')
+  expect(await started).toBe(false)
+  editConfig(n3, (config) => (config.cluster.secretFile = fileOf('fourth')))
+  await n3.restart()
+  await untilStates('current,current,current,current')
+  expect(existsSync(path.join(n3.dataDir, 'secrets.json'))).toBe(false)
 
-    editConfig(n1, (config) => (config.cluster.secretFile = fileOf('fourth')))
-    await n1.restart()
-    expect(existsSync(path.join(n1.dataDir, 'secrets.json'))).toBe(false)
-  })
+  editConfig(n1, (config) => (config.cluster.secretFile = fileOf('fourth')))
+  await n1.restart()
+  expect(existsSync(path.join(n1.dataDir, 'secrets.json'))).toBe(false)
 
-  it('lets a node join afterwards and open what was sealed before', async () => {
-    await n5.join(await token())
-    expect(await hostsOf(n1, 'echo', 5)).toContain('n5')
-    expect((await api(n1, 'POST /secret/rotate', { secret: 'short' })).status).toBe(400)
-  })
+  // Lets a node join afterwards and open what was sealed before.
+  await n5.join(await token())
+  expect(await hostsOf(n1, 'echo', 5)).toContain('n5')
+  expect((await api(n1, 'POST /secret/rotate', { secret: 'short' })).status).toBe(400)
 })

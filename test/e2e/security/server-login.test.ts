@@ -5,7 +5,7 @@
 import { once } from 'node:events'
 import { createServer, get } from 'node:http'
 import { text } from 'node:stream/consumers'
-import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
+import { afterAll, beforeAll, expect, it, vi } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { waitFor } from '../../wait.ts'
 import { api, call, hostsOf } from '../server-api.ts'
@@ -104,26 +104,23 @@ it('refuses a redirect URI that is not on loopback', async () => {
   await expect(cli('login', 'notes', '--redirect-uri', 'https://example.org/callback')).rejects.toThrow('on loopback')
 })
 
-describe('a login, from its start to its revocation', { shuffle: false }, () => {
-  it("logs in with the last challenge, the client's document and the configured redirect URI", async () => {
-    await expect.poll(save, patiently).toMatch('quorate server login notes')
-    await login('--port', '0')
-    expect((await api(node, 'GET /servers/notes/login')).body).toMatchObject({ status: 'active', scope: 'read' })
-  })
+it('follows a login from its start, through a missing scope, to its revocation', { timeout: 270_000 }, async () => {
+  // Logs in with the last challenge, the client's document and the configured redirect URI.
+  await expect.poll(save, patiently).toMatch('quorate server login notes')
+  await login('--port', '0')
+  expect((await api(node, 'GET /servers/notes/login')).body).toMatchObject({ status: 'active', scope: 'read' })
 
-  it('names a missing scope, and adds it at the next login', async () => {
-    await expect.poll(save, patiently).toMatch(/Read-only login: it needs the scopes \\"write\\".*server login notes/)
-    await login('--redirect-uri', 'http://localhost:0/callback')
-    await expect.poll(save, patiently).toMatch('saved')
-  })
+  // Names a missing scope, and adds it at the next login.
+  await expect.poll(save, patiently).toMatch(/Read-only login: it needs the scopes \\"write\\".*server login notes/)
+  await login('--redirect-uri', 'http://localhost:0/callback')
+  await expect.poll(save, patiently).toMatch('saved')
 
-  it("shows login-required with the issuer's reason once it keeps refusing the refresh token", async () => {
-    isRevoked = true
-    const status = async () => {
-      await call(node, 'notes__save')
-      return (await api(node, 'GET /servers/notes/login')).body.status
-    }
-    await expect.poll(status, { timeout: 45_000, interval: 1000 }).toBe('login-required')
-    expect((await cli('credentials', 'notes')).stdout).toContain('bad_refresh_token (The user left the team.)')
-  })
+  // Shows login-required with the issuer's reason once it keeps refusing the refresh token.
+  isRevoked = true
+  const status = async () => {
+    await call(node, 'notes__save')
+    return (await api(node, 'GET /servers/notes/login')).body.status
+  }
+  await expect.poll(status, { timeout: 45_000, interval: 1000 }).toBe('login-required')
+  expect((await cli('credentials', 'notes')).stdout).toContain('bad_refresh_token (The user left the team.)')
 })

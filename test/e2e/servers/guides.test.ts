@@ -1,5 +1,5 @@
 /**
- * Follows the guides on servers, access and workflows on one real node, and checks the output that they show. The tests
+ * Follows the guides on servers, access and workflows on one real node, and checks the output that they show. The steps
  * run in order, as a reader would take the guides. A stand-in replaces the hosted server, and a bundle `npm install`.
  */
 import { execFile } from 'node:child_process'
@@ -11,7 +11,7 @@ import path from 'node:path'
 import { text } from 'node:stream/consumers'
 import { promisify } from 'node:util'
 import { buildSync } from 'esbuild'
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, expect, it } from 'vitest'
 import { startLocalCluster, type LocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli, repositoryRoot } from '../../../scripts/lib/node-process.ts'
 import { expectShown, guideExample, guideSteps, type GuideStep } from '../../guide-output.ts'
@@ -117,72 +117,89 @@ afterAll(async () => {
   rmSync(folder, { recursive: true })
 })
 
-describe('a reader of the guides', { shuffle: false }, () => {
-  it('adds a hosted server', async () => {
-    save('token.txt', token)
-    await expectSteps(add, 'Add a hosted server', 2)
-  }, 60_000)
-
-  it('adds a server of your own, and shows why another does not start', async () => {
-    const [install, upload, call, ...rest] = guideSteps(add, 'Add your own server')
-    expect([install.commands.split(' ')[0], rest]).toEqual(['npm', []])
-    buildSync({
-      stdin: { contents: guideExample(add, 'Add your own server', 'js'), resolveDir: repositoryRoot },
-      outfile: path.join(folder, 'greeter/main.mjs'),
-      bundle: true,
-      platform: 'node',
-      format: 'esm',
-    })
-    await follow(upload)
-    await follow(call)
-    await follow(guideSteps(add, 'When a server fails')[0], { fails: true })
-  }, 120_000)
-
-  it('updates a server, and rolls it back', async () => {
-    for (const step of guideSteps(updates, 'Change a server').slice(0, 3)) await follow(step)
-    await follow(guideSteps(updates, 'When a rollout fails')[0], { fails: true })
-    await expectSteps(updates, 'Go back to the previous version', 2)
-  }, 120_000)
-
-  it('writes a workflow', async () => {
-    const heading = 'Write and run your first workflow'
-    save('report.yaml', guideExample(write, heading, 'yaml'))
-    await expectSteps(write, heading, 4)
-  }, 120_000)
-
-  it('starts and follows a run', async () => {
-    const [start, show, step, approve, ...rest] = guideSteps(runs, 'Start a run and follow it')
-    expect(rest).toEqual([])
-    await follow(start)
-    await followUntilShown(show)
-    await follow(step)
-    await follow(approve)
-    await expectSteps(runs, 'Find a run', 1)
-    await expectSteps(runs, 'Find out where the time went', 1)
-  }, 120_000)
-
-  it('retries a failed run, and rolls one back', async () => {
-    const [start, show, repair, retry, ...rest] = guideSteps(errors, 'Retry a run')
-    expect(rest).toEqual([])
-    await follow(start)
-    await followUntilShown(show)
-    await follow(repair)
-    await follow(retry)
-    await follow(guideSteps(errors, 'Rollback')[0], { fails: true })
-  }, 120_000)
-
-  it('allows only certain tools', async () => {
-    const [page, heading] = ['docs/security/roles.md', 'Allow only certain tools']
-    save('roles.yaml', guideExample(page, heading, 'yaml'))
-    const [apply, create, list, refused, ...rest] = guideSteps(page, heading)
-    expect(rest).toEqual([])
-    for (const step of [apply, create, list]) await follow(step)
-    await follow(refused, { fails: true })
-  }, 60_000)
-
-  it('denies a call', async () => {
-    const [page, heading] = ['docs/security/policies-and-approvals.md', 'Deny a call']
-    save('policies.yaml', guideExample(page, heading, 'yaml'))
-    await expectSteps(page, heading, 2)
-  }, 60_000)
+it('a reader follows the guides on servers, workflows and access', { timeout: 600_000 }, async () => {
+  await expectHostedServer()
+  await expectOwnServer()
+  await expectUpdateAndRollback()
+  await expectWorkflow()
+  await expectRun()
+  await expectRetryAndRollback()
+  await expectAllowedTools()
+  await expectDeniedCall()
 })
+
+/** Adds a hosted server. */
+async function expectHostedServer() {
+  save('token.txt', token)
+  await expectSteps(add, 'Add a hosted server', 2)
+}
+
+/** Adds a server of your own, and shows why another does not start. */
+async function expectOwnServer() {
+  const [install, upload, call, ...rest] = guideSteps(add, 'Add your own server')
+  expect([install.commands.split(' ')[0], rest]).toEqual(['npm', []])
+  buildSync({
+    stdin: { contents: guideExample(add, 'Add your own server', 'js'), resolveDir: repositoryRoot },
+    outfile: path.join(folder, 'greeter/main.mjs'),
+    bundle: true,
+    platform: 'node',
+    format: 'esm',
+  })
+  await follow(upload)
+  await follow(call)
+  await follow(guideSteps(add, 'When a server fails')[0], { fails: true })
+}
+
+/** Updates a server, and rolls it back. */
+async function expectUpdateAndRollback() {
+  for (const step of guideSteps(updates, 'Change a server').slice(0, 3)) await follow(step)
+  await follow(guideSteps(updates, 'When a rollout fails')[0], { fails: true })
+  await expectSteps(updates, 'Go back to the previous version', 2)
+}
+
+/** Writes a workflow. */
+async function expectWorkflow() {
+  const heading = 'Write and run your first workflow'
+  save('report.yaml', guideExample(write, heading, 'yaml'))
+  await expectSteps(write, heading, 4)
+}
+
+/** Starts and follows a run. */
+async function expectRun() {
+  const [start, show, step, approve, ...rest] = guideSteps(runs, 'Start a run and follow it')
+  expect(rest).toEqual([])
+  await follow(start)
+  await followUntilShown(show)
+  await follow(step)
+  await follow(approve)
+  await expectSteps(runs, 'Find a run', 1)
+  await expectSteps(runs, 'Find out where the time went', 1)
+}
+
+/** Retries a failed run, and rolls one back. */
+async function expectRetryAndRollback() {
+  const [start, show, repair, retry, ...rest] = guideSteps(errors, 'Retry a run')
+  expect(rest).toEqual([])
+  await follow(start)
+  await followUntilShown(show)
+  await follow(repair)
+  await follow(retry)
+  await follow(guideSteps(errors, 'Rollback')[0], { fails: true })
+}
+
+/** Allows only certain tools. */
+async function expectAllowedTools() {
+  const [page, heading] = ['docs/security/roles.md', 'Allow only certain tools']
+  save('roles.yaml', guideExample(page, heading, 'yaml'))
+  const [apply, create, list, refused, ...rest] = guideSteps(page, heading)
+  expect(rest).toEqual([])
+  for (const step of [apply, create, list]) await follow(step)
+  await follow(refused, { fails: true })
+}
+
+/** Denies a call. */
+async function expectDeniedCall() {
+  const [page, heading] = ['docs/security/policies-and-approvals.md', 'Deny a call']
+  save('policies.yaml', guideExample(page, heading, 'yaml'))
+  await expectSteps(page, heading, 2)
+}
