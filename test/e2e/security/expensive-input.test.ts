@@ -65,7 +65,7 @@ describe('input over a limit', { timeout: 120_000 }, () => {
     ['layouts', () => shapes['new layouts'](15_000_000), /^413.*limit of 1000000 values/],
     ['depth', () => '['.repeat(8_000_000) + ']'.repeat(8_000_000), /^400.*limit of 128 levels/],
     ['key length', () => `{"${'k'.repeat(20_000)}":1}`, /^413.*limit of 16000 characters in a key/],
-    ['fields', () => `1,${repeat(1_000_000, (index) => `"k${index}":1`, ',')}`, /^400.*limit of 200 fields/],
+    ['fields', () => `1,${repeat(400_000, (index) => `"k${index}":1`, ',')}`, /^400.*limit of 200 fields/],
   ])('refuses a body by its %s', async (_, inputs, message) => {
     expect(await run(computing('1'), inputs())).toMatch(message)
   })

@@ -38,6 +38,8 @@ export class MainConnection extends ListingSource {
   isUsed = false
   readonly #options: MainOptions
   #isOnStandby = false
+  /** The listings stay published during a standby, and so does what is wrong with them. */
+  #problemsOnStandby: readonly string[] = []
   #returning: Timer | null = null
   /** The attempt that `verify` has begun. Other processes wait for its result. */
   #verifying: Promise<void> | null = null
@@ -80,7 +82,8 @@ export class MainConnection extends ListingSource {
   }
 
   get listProblems(): readonly string[] {
-    const problems = [...(this.tracker?.listProblems ?? []), this.sessions.problem]
+    const ofLists = this.tracker?.listProblems ?? (this.#isOnStandby ? this.#problemsOnStandby : [])
+    const problems = [...ofLists, this.sessions.problem]
     return problems.filter((problem) => problem !== null).map(this.#options.mask)
   }
 
@@ -109,6 +112,7 @@ export class MainConnection extends ListingSource {
       ]
     const isNeeded = this.isUsed || this.loop.callers > 0 || this.sessions.hasSubscribers
     if (this.mayStandBy && !isNeeded) {
+      this.#problemsOnStandby = this.tracker?.listProblems ?? this.#problemsOnStandby
       this.#disconnect()
       this.#isOnStandby = true
     }
