@@ -99,6 +99,7 @@ export default defineConfig({
       onNodes('browser', { maxWorkers: 2, expect: { poll: { timeout: 30_000, interval: 200 } } }),
       onNodes('sandbox', { maxWorkers: 2 }),
       onNodes('faults', { maxWorkers: 2 }),
+      onNodes('package', { maxWorkers: 2, hookTimeout: 900_000 }),
       onNodes('upgrades', { maxWorkers: 2 }),
       onNodes('programs', { maxWorkers: 2 }),
       ...(process.env['QUORATE_OWN_NETWORK'] === '1' ? inOwnNetwork() : []),

@@ -16,6 +16,7 @@ export const commandOf = {
   browser: '.ci/run',
   sandbox: '.ci/run',
   faults: 'npm run release:check',
+  package: 'npm run release:check',
   upgrades: 'npm run release:check',
   programs: 'npm run release:check',
   deploy: 'npm run release:check',

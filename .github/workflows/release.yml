@@ -49,7 +49,7 @@ jobs:
           node-version: 26
       - run: npm ci
       - run: npm run archive
-      - run: npx vitest run test/e2e/package/archive.test.ts
+      - run: npx vitest run test/package/archive.test.ts
       - uses: actions/upload-artifact@v4
         with:
           name: archive-${{ matrix.arch }}

@@ -7,11 +7,11 @@ import { promisify } from 'node:util'
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
 import { afterAll, expect, it, onTestFinished } from 'vitest'
-import { LocalRegistry } from '../../../scripts/lib/local-registry.ts'
-import { builtCli, repositoryRoot } from '../../../scripts/lib/node-process.ts'
-import { expectShown } from '../../guide-output.ts'
-import { waitFor } from '../../wait.ts'
-import { roomyAddresses } from '../roomy-addresses.ts'
+import { LocalRegistry } from '../../scripts/lib/local-registry.ts'
+import { builtCli, repositoryRoot } from '../../scripts/lib/node-process.ts'
+import { expectShown } from '../guide-output.ts'
+import { waitFor } from '../wait.ts'
+import { roomyAddresses } from '../e2e/roomy-addresses.ts'
 
 // Runs the blocks of the tutorial in bash. Stand-ins for npm and npx use the build, and a local registry has the memory
 // server.

@@ -2,10 +2,10 @@ import { execFileSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
-import { LocalRegistry } from '../../../scripts/lib/local-registry.ts'
-import { repositoryRoot } from '../../../scripts/lib/node-process.ts'
-import { probeSandbox } from '../../../src/process/sandbox/support.ts'
-import { devTerminals, listedNodes } from '../dev-terminals.ts'
+import { LocalRegistry } from '../../scripts/lib/local-registry.ts'
+import { repositoryRoot } from '../../scripts/lib/node-process.ts'
+import { probeSandbox } from '../../src/process/sandbox/support.ts'
+import { devTerminals, listedNodes } from '../e2e/dev-terminals.ts'
 
 // Runs the README's commands in bash, on other ports. Stand-ins for npm and npx use the existing build, and a local
 // registry has the published server. package.test.ts runs the README's program.

@@ -1,13 +1,13 @@
 import { appendFileSync, readFileSync, truncateSync } from 'node:fs'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import type { LocalCluster, LocalNode } from '../../../scripts/lib/local-cluster.ts'
-import { Random } from '../../../src/std/random.ts'
-import { damageFile, fileKinds, filesOf } from '../../fixtures/damaged-files.ts'
-import type { FileKind } from '../../fixtures/damaged-files.ts'
-import { waitFor } from '../../wait.ts'
-import { getJson, putUntilDone } from '../http-json.ts'
-import { seedOr } from '../../seeds.ts'
+import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
+import type { LocalCluster, LocalNode } from '../../scripts/lib/local-cluster.ts'
+import { Random } from '../../src/std/random.ts'
+import { damageFile, fileKinds, filesOf } from '../fixtures/damaged-files.ts'
+import type { FileKind } from '../fixtures/damaged-files.ts'
+import { waitFor } from '../wait.ts'
+import { getJson, putUntilDone } from '../e2e/http-json.ts'
+import { seedOr } from '../seeds.ts'
 
 // Three real processes on a real disk. The seed draws which node, which file and which byte.
 const seed = seedOr(4)
