@@ -28,6 +28,7 @@ it('exits with 1 if a voter finds its port busy or has lost its data, and its ad
   expect(await failed.ended).toBe(1)
   const [, folder, advice] = await failed.prints(/is lost, delete (\S+), start again, and run: (.*)/)
   await open(`rm -r ${folder} && quorate dev --config base.json`, listen).prints(/Ctrl-C/)
+  await expect.poll(() => user.cli('node', 'list'), { interval: 2000, timeout: 120_000 }).toMatch(/^n3\t.*dead/m)
   await open(advice).prints(/node n3 is ready/)
 })
 

@@ -119,8 +119,9 @@ function enterEnvironment(terminal: Terminal, { cwd, variables, inherited = [] }
 
 /** Creates the folder with the lowest number whose id, folder and ports are unused. */
 async function claimFolder(config: Config, dataDir: string, members: readonly MemberView[]): Promise<DevFolder> {
-  // After `node replace`, the cluster awaits a node under the old id.
-  const isAwaited = ({ raft, status }: MemberView): boolean => raft === 'learner' && status === 'unknown'
+  // After `node replace`, the cluster awaits a node under the old id, which it may already have recorded as down.
+  const isAwaited = ({ raft, status }: MemberView): boolean =>
+    raft === 'learner' && ['unknown', 'dead'].includes(status)
   const ids = new Set(members.filter((each) => each.raft !== 'none' && !isAwaited(each)).map(({ id }) => id))
   const numbers = new Set(existingFolders(dataDir).map(({ number }) => number))
   for (let number = 1; number <= numberMax; number += 1) {
