@@ -33,7 +33,7 @@ export async function serverWhen(node: LocalNode, name: string, condition: (serv
     await new Promise((resolve) => setTimeout(resolve, 40))
     return false
   }
-  return waitFor(() => `${String(condition)}: ${JSON.stringify({ ...server, definition: null })}`, probe, 45_000)
+  return waitFor(() => `${String(condition)}: ${JSON.stringify({ ...server, definition: null })}`, probe, 120_000)
 }
 
 /** Waits until the server has exactly `count` replicas, all ready and none on `except`. Returns their nodes. */

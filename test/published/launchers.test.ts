@@ -150,10 +150,11 @@ describe.each([10, 11, 12])('npm %i', (major) => {
     await expectSame(`${allowing('encoded')} encoded`, 'found', [true])
   })
 
-  it.runIf(major === 12)('says which scripts npm has skipped', async () => {
-    for (const { logs } of await expectSame('npx -y scripted', 'null'))
-      expect(logs).toContain('--allow-scripts=scripted')
-  })
+  if (major === 12)
+    it('says which scripts npm has skipped', async () => {
+      for (const { logs } of await expectSame('npx -y scripted', 'null'))
+        expect(logs).toContain('--allow-scripts=scripted')
+    })
 
   it.each([
     ['ignore-scripts=true', `${allowing('scripted')} scripted`, 'null'],
