@@ -16,7 +16,7 @@ import {
 } from '../../../../model/server/upload.ts'
 import { decodeText } from '../../../../std/text/decode-text.ts'
 import { TimeSlice } from '../../../../std/time-slice.ts'
-import { parentOf, pathProblem } from '../../volumes/core/image.ts'
+import { namesCounter, parentOf, pathProblem } from '../../volumes/core/image.ts'
 import { normalized, type Member } from '../../volumes/tar.ts'
 import { packTree, scanDirectory, tarMembers, unpackMembers, type ArchiveOptions } from '../archive.ts'
 import { DiskSpace } from '../disk-space.ts'
@@ -126,6 +126,7 @@ async function checkEntryCount(
 ): Promise<void> {
   const slice = new TimeSlice(clock)
   const names = new Set<string>()
+  const countNames = namesCounter()
   let count = 0
   let bytes = 0
   for await (const member of members) {
@@ -135,7 +136,11 @@ async function checkEntryCount(
     const name = normalized(member.path)
     if (name === '') continue
     if (pathProblem(name, 'package') !== null || (bytes += member.size) > limits.bytes) return
-    for (let at = name; at !== '' && !names.has(at); at = parentOf(at)) names.add(at)
+    if (member.type === 'SymbolicLink') countNames(member.linkpath)
+    for (let at = name; at !== '' && !names.has(at); at = parentOf(at)) {
+      countNames(at)
+      names.add(at)
+    }
     if (Math.max(names.size, (count += 1)) > limits.entries) throw tooManyEntries(limits)
   }
 }

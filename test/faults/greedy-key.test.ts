@@ -1,8 +1,8 @@
 /** Three nodes with 384 MiB heaps, and one key that stores as much as it can. */
 import { gzipSync } from 'node:zlib'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
-import { headerOf } from '../../../src/features/servers/volumes/tar.ts'
+import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
+import { headerOf } from '../../src/features/servers/volumes/tar.ts'
 
 const keyOf = (name) => `greedy-${name}-0123456789`
 let cluster
@@ -41,9 +41,13 @@ describe('one greedy key', { timeout: 300_000 }, () => {
     await expectOthersServed()
   })
 
-  it('cannot upload 120,000 links with long targets', async () => {
-    const link = { kind: 'link', target: 'x'.repeat(4000) }
-    const part = (from) => Buffer.concat(Array.from({ length: 1000 }, (_, n) => headerOf(`l${from + n}`, link, 0)))
+  it.each([
+    ['targets', '', 'x'.repeat(4000)],
+    ['paths', `${'x'.repeat(199)}/`.repeat(10), 'x'],
+  ])('cannot upload 120,000 links with long %s', async (_, folder, target) => {
+    const link = { kind: 'link', target }
+    const part = (from) =>
+      Buffer.concat(Array.from({ length: 1000 }, (_, n) => headerOf(`${folder}l${from + n}`, link, 0)))
     const archive = Buffer.concat(Array.from({ length: 120 }, (_, n) => gzipSync(part(1000 * n), { level: 1 })))
     const { status, body } = await post('admin', '/v1/packages', archive, 'application/gzip')
     expect([status, body.error.message]).toEqual([413, expect.stringContaining('link targets')])
