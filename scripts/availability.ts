@@ -66,7 +66,8 @@ const executed: string[] = []
 let fault = 'none'
 let sent = 0
 
-async function addServers({ dir, nodes, node }: LocalCluster): Promise<void> {
+async function addServers(cluster: LocalCluster): Promise<void> {
+  const { dir, nodes } = cluster
   const published = (name: string): object => ({ command: 'npx', args: ['-y', packageOf(name)], package: true })
   // A session of a server without state may move between replicas.
   const stateless = { affinity: 'none', isolation: 'shared', placement: { replicas: 2 } }
@@ -77,7 +78,7 @@ async function addServers({ dir, nodes, node }: LocalCluster): Promise<void> {
     { name: 'memory', ...published('memory'), volume: true, concurrencyMax: 1 },
   ]
   for (const entry of entries) {
-    await api(node('n1'), 'POST /v1/servers', entry)
+    await api(cluster.node('n1'), 'POST /v1/servers', entry)
     const replicas = entry.name === 'memory' ? 1 : 2
     for (const each of nodes) await untilHealthy(each, entry.name, replicas, { deadlineMs: installMs })
   }

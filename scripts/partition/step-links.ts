@@ -18,6 +18,7 @@ type LinkAction = Exclude<
       | 'undrain'
       | 'resume'
       | 'restart'
+      | 'stop'
       | 'flap'
       | 'storm'
       | 'wait'

@@ -150,11 +150,10 @@ describe.each([10, 11, 12])('npm %i', (major) => {
     await expectSame(`${allowing('encoded')} encoded`, 'found', [true])
   })
 
-  if (major === 12)
-    it('says which scripts npm has skipped', async () => {
-      for (const { logs } of await expectSame('npx -y scripted', 'null'))
-        expect(logs).toContain('--allow-scripts=scripted')
-    })
+  it.each(major === 12 ? [major] : [])('says which scripts npm %i has skipped', async () => {
+    for (const { logs } of await expectSame('npx -y scripted', 'null'))
+      expect(logs).toContain('--allow-scripts=scripted')
+  })
 
   it.each([
     ['ignore-scripts=true', `${allowing('scripted')} scripted`, 'null'],

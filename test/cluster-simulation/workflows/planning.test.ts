@@ -17,7 +17,11 @@ it('lets an agent find a tool, and draft, plan, run and read a workflow while a 
   const [mcpServers, scripts, calls] = [{}, {}, []]
   for (const [name, requires] of Object.entries(requirements)) {
     const [server, tool] = name.split('__')
-    mcpServers[server] = { command: server, placement: { replicas: 1 }, tools: { [tool]: { requires, idempotent: true } } }
+    mcpServers[server] = {
+      command: server,
+      placement: { replicas: 1 },
+      tools: { [tool]: { requires, idempotent: true } },
+    }
     scripts[server] = () => ({ tools: { [tool]: (input) => (calls.push([tool, input]), 'done') }, listings })
   }
   const config = { auth: {}, mcpServers, mcp: { builtinTools: 'all', planningTools: true } }

@@ -14,7 +14,7 @@ export type PaperClaim = {
 
 const paper = 'paper.test.ts'
 const thesis = 'thesis.test.ts'
-const random = 'random.test.ts'
+const random = '../../integration/cluster/raft/random.test.ts'
 const story = 'scenarios'
 const always = 'satisfy every Raft invariant for each seed'
 

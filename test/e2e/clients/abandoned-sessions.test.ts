@@ -6,9 +6,10 @@ import { inspected, memoryOf } from '../../../scripts/lib/node-memory.ts'
 import { waitFor } from '../../wait.ts'
 
 // The fixture `echo.sh` on n1, with one process per session, and no client closes its session. The first sessions set the
-// baseline, and any growth after them is a leak.
+// baseline. A leak then grows in every round, whereas code that loads on first use grows in one.
 const first = 250
-const further = 750
+const further = 250
+const rounds = 3
 const atOnce = 8
 /** Bytes per further session. The gateway alone holds more than twice as much for a live session. */
 const leftMax = 1000
@@ -28,7 +29,7 @@ beforeAll(async () => {
     // Compiled code would grow for minutes, by more than some leaks.
     nodeArgs: [...inspected, '--no-opt', '--no-sparkplug'],
     servers: { echo },
-    config: { mcp: { sessionIdleMs: 5000, sessionsMax: further } },
+    config: { mcp: { sessionIdleMs: 5000, sessionsMax: 750 } },
   })
 })
 
@@ -37,7 +38,7 @@ afterAll(async () => {
 })
 
 describe('sessions that clients abandon', () => {
-  it('leave no process, no session and no memory behind', { timeout: 300_000 }, async () => {
+  it('leave no process, no session and no memory behind', { timeout: 600_000 }, async () => {
     const node = cluster.node('n1')
     await waitFor('the tool', async () => (await (await fetch(`${node.url}/v1/tools`)).text()).includes('echo__echo'))
     const before = node.children().length
@@ -54,8 +55,10 @@ describe('sessions that clients abandon', () => {
       const { heapUsed, external } = await memoryOf(node)
       return heapUsed + external
     }
-    const held = await heldAfter(first)
-    expect((await heldAfter(further)) - held).toBeLessThan(further * leftMax)
+    const held = [await heldAfter(first)]
+    while (held.length <= rounds) held.push(await heldAfter(further))
+    const growth = held.slice(1).map((bytes, at) => bytes - held[at])
+    expect(Math.min(...growth), `growth in each round: ${growth.join(', ')}`).toBeLessThan(further * leftMax)
   })
 })
 

@@ -120,8 +120,9 @@ describe.each(['legacy', 'modern'])('a %s client', (era) => {
     expect((await client.readResource({ uri })).contents).toEqual([{ uri, text: label }])
   })
 
-  if (era === 'modern')
-    it('calls a tool that runs only as a legacy task, and answers its question', async () => {
+  it.each(era === 'modern' ? [era] : [])(
+    'calls a tool that runs only as a legacy task, and answers its question',
+    async () => {
       const client = await connect('/mcp', { elicitation: { form: {} } })
       let asked = 0
       client.setRequestHandler('elicitation/create', ({ params }) => {
@@ -139,7 +140,9 @@ describe.each(['legacy', 'modern'])('a %s client', (era) => {
       expect(textOf(result)).toContain('Research Report: python')
       expect(asked).toBe(1)
       expect(JSON.stringify(result)).not.toContain('related-task')
-    }, 60_000)
+    },
+    60_000,
+  )
 })
 
 it('follows a link through the HTTP API', async () => {

@@ -53,14 +53,14 @@ async function play(seed: number): Promise<number> {
 
 const isFresh = minutes > 0 && replayedSeeds === undefined
 
-it.runIf(hasNamespaces && !isFresh).each(replayedSeeds ?? [ciSeed])(
+it.runIf(hasNamespaces).each(isFresh ? [] : (replayedSeeds ?? [ciSeed]))(
   'a cluster keeps every acknowledged write through the actions of seed %i',
   async (seed) => expect(await play(seed)).toBeGreaterThan(0),
   lifeMsMax,
 )
 
-it.runIf(hasNamespaces && isFresh)(
-  'a cluster keeps every acknowledged write through the actions of fresh seeds',
+it.runIf(hasNamespaces).each(isFresh ? [minutes] : [])(
+  'a cluster keeps every acknowledged write through the actions of fresh seeds for %i minutes',
   async () => {
     const startedAt = Date.now()
     // A seed takes more than a second, so no run repeats the seeds of an earlier one.

@@ -14,7 +14,12 @@ it('gives each replica a device of its own, also after a restart and beside the 
   const servers = {
     left: { ...program, placement },
     right: { ...program, placement, healthCheck: { method: 'resources' } },
-    spare: { ...program, tools: { where: { resources: { gpu: 2 } } }, capabilities: ['tools'], enforceCapabilities: true },
+    spare: {
+      ...program,
+      tools: { where: { resources: { gpu: 2 } } },
+      capabilities: ['tools'],
+      enforceCapabilities: true,
+    },
   }
   const cluster = await startLocalCluster({ nodes: 1, servers, config: { node: { capacity: { gpu: [0, 1, 2, 3] } } } })
   onTestFinished(async () => {
@@ -23,7 +28,11 @@ it('gives each replica a device of its own, also after a restart and beside the 
   })
   const [node] = cluster.nodes
   const where = (server: string) =>
-    waitFor(`an answer of ${server}`, async () => (await call(node, `${server}__where`)).body.result?.structuredContent, 90_000)
+    waitFor(
+      `an answer of ${server}`,
+      async () => (await call(node, `${server}__where`)).body.result?.structuredContent,
+      90_000,
+    )
   const devices = async () => [(await where('left')).devices, (await where('right')).devices].toSorted((a, b) => a - b)
 
   const { pid } = await where('right')
