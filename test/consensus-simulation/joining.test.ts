@@ -22,7 +22,8 @@ describe('simulated clusters with joining nodes and autopilot', () => {
       expect(mean('joins')).toBeGreaterThan(1.5)
       expect(mean('promotions')).toBeGreaterThan(0.7)
       expect(mean('demotions')).toBeGreaterThan(0.15)
-      expect(mean('removals')).toBeGreaterThan(0.05)
+      // A dead voter is demoted. It would be removed only after days, which no plan lasts.
+      expect(mean('removals')).toBe(0)
       expect(mean('crashes')).toBeGreaterThan(5)
     },
   )

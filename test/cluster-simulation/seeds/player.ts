@@ -25,8 +25,12 @@ export function testSeeds(seeds: readonly number[], { replays = false } = {}): v
     expect((await outcome()).failed, 'replay: npm run simulate -- --cluster --seed N').toEqual([])
   })
 
-  it.runIf(replays)('replays a seed exactly, whatever ran before it', { timeout }, async () => {
-    const { hashes } = await outcome()
-    expect((await play(seeds.slice(-1))).hashes).toEqual(hashes.slice(-1))
-  })
+  it.each(replays ? seeds.slice(-1) : [])(
+    'replays seed %i exactly, whatever ran before it',
+    { timeout },
+    async (seed) => {
+      const { hashes } = await outcome()
+      expect((await play([seed])).hashes).toEqual(hashes.slice(-1))
+    },
+  )
 }
