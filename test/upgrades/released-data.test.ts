@@ -1,5 +1,5 @@
 /** The frozen data of the releases between the first and the last. test/e2e/cluster opens that of those two. */
-import { rmSync } from 'node:fs'
+import { globSync, rmSync } from 'node:fs'
 import path from 'node:path'
 import { it } from 'vitest'
 import { releases } from '../../scripts/lib/released-build.ts'
@@ -16,6 +16,8 @@ for (const release of releases.slice(1, -1)) {
 
 it('stores the files that a server has written while its code was too large for a volume of level 12', async () => {
   const { frozen, node } = await prepareNode('1c7bf82cc', 'held-directory', heldConfig)
+  // The copies were frozen before they counted as flushed, and a node discards those after a reboot.
+  for (const marker of globSync(`${node.dataDir}/packages/*/*/unflushed`)) rmSync(marker)
   // Only written files move into a volume, so a deleted one comes back from the upload.
   const files = { ...filesBesideCode, 'deleted.txt': 'shipped' }
   await node.restart()
