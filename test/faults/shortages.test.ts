@@ -9,8 +9,9 @@ import { hasAutogroups } from '../../src/process/resources/system/priority.ts'
 import { cgroupsOf, readKernelFile } from '../../src/std/os/kernel-files.ts'
 import { api, call, fixture, hostsOf } from '../e2e/server-api.ts'
 import { waitFor } from '../wait.ts'
-import { directoryWith } from './helpers.ts'
+import { directoryWith } from '../sandbox/helpers.ts'
 
+const fixtures = path.join(import.meta.dirname, '../fixtures')
 const uid = 54_321
 const mebibyte = 2 ** 20
 
@@ -34,7 +35,12 @@ async function nodeWith({ setUp = ':', diskSize = '', sandbox = true }) {
     rmSync(dir, { recursive: true })
   })
   const script = `${setUp}; chown -R ${uid} ${dir}; exec setpriv --reuid ${uid} --regid ${uid} --clear-groups "$@"`
-  const entry = { ...fixture('greedy'), sandbox, isolation: 'shared', timeoutMs: 120_000 } as const
+  const entry = {
+    ...fixture('greedy'),
+    sandbox: sandbox && { read: [fixtures] },
+    isolation: 'shared',
+    timeoutMs: 120_000,
+  } as const
   const servers = { hog: entry, neighbour: entry }
   const cluster = await startLocalCluster({
     nodes: 1,
