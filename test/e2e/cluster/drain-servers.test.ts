@@ -9,6 +9,8 @@ import { tryCli } from '../built-cli.ts'
 /** One replacement takes half as long to fail as two. */
 const pool = { pool: 'a' }
 const drainTimeoutMs = 1000
+/** The tests rewrite a file that the entry names. Once a node has seen that, it takes the file for the server's data. */
+const consent = '--yes'
 let cluster: LocalCluster
 beforeAll(async () => {
   cluster = await startLocalCluster({
@@ -69,13 +71,13 @@ it('fails without a failed call while the replacement does not start, and outlas
   expect(plan.stdout).not.toContain('loses data')
 
   starts({ only: host.pid })
-  const failed = await whileCalling(other, 'once__pid', quorate(other, 'node', 'drain', host.id))
+  const failed = await whileCalling(other, 'once__pid', quorate(other, 'node', 'drain', host.id, consent))
   expect(failed.code).toBe(1)
   expect(failed.stderr).toMatch(/keeps serving: server once: its replacement did not start on n\d: .*code 1/)
   expect((await api(other, 'GET /status')).body.warnings).toContainEqual(expect.stringContaining('without server once'))
 
   starts({ delayMs: 4 * drainTimeoutMs })
-  const slow = await whileCalling(other, 'once__pid', quorate(other, 'node', 'drain', host.id))
+  const slow = await whileCalling(other, 'once__pid', quorate(other, 'node', 'drain', host.id, consent))
   expect([slow.code, slow.stderr]).toEqual([0, expect.stringContaining('server once: waiting for it to start on')])
   await restore('once', host, other)
 })
@@ -83,14 +85,14 @@ it('fails without a failed call while the replacement does not start, and outlas
 it('brings back a server with a volume whose successors fail, and tells the truth after --force', async () => {
   const { host, other, starts } = await add('stored', { volume: true })
   starts({ only: host.pid })
-  const failed = await quorate(other, 'node', 'leave', host.id)
+  const failed = await quorate(other, 'node', 'leave', host.id, consent)
   expect([failed.code, failed.stderr]).toEqual([
     1,
     expect.stringMatching(/server stored: its replacement did not start/),
   ])
   expect((await call(other, 'stored__pid')).status).toBe(200)
 
-  expect((await quorate(other, 'node', 'drain', host.id, '--force')).code).toBe(0)
+  expect((await quorate(other, 'node', 'drain', host.id, '--force', consent)).code).toBe(0)
   await serverWhen(other, 'stored', ({ isServing, problem }) => !isServing && /^on n\d/.test(problem))
   expect((await quorate(other, 'server', 'show', 'stored')).stdout).toMatch(/^problem\t/)
   expect(await (await fetch(`${other.url}/metrics`)).text()).toContain('quorate_server_serving{server="stored"} 0')
@@ -100,7 +102,7 @@ it('brings back a server with a volume whose successors fail, and tells the trut
 it('warns of a server with a volume that the drain has stopped and that starts nowhere', async () => {
   const { host, other, starts } = await add('broken', { volume: true })
   starts({ only: 1 })
-  const drained = await quorate(other, 'node', 'drain', host.id)
+  const drained = await quorate(other, 'node', 'drain', host.id, consent)
   expect([drained.code, drained.stderr]).toEqual([
     0,
     expect.stringMatching(/warning: server broken does not serve: on n/),
