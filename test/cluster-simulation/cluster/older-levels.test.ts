@@ -50,7 +50,7 @@ describe.each(['oneOffStep', 'oneOffChild'])('a one-off run from level 4 (%s)', 
     open(name, async (cluster, { waiting }) => {
       if (isReplaced) {
         await cluster.admin('DELETE /keys/ada')
-        await cluster.admin('POST /keys', { name: 'ada', roles: ['operator'] })
+        await cluster.admin('POST /keys', { name: 'ada', roles: ['operator'], fresh: false })
       }
       await cluster.admin(`POST /runs/${waiting}/signal`, { step: 'go' })
       await cluster.time.sleep(30_000)

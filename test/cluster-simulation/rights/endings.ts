@@ -42,7 +42,8 @@ export const endings: Record<string, Ending> = {
     spares: storedRuns,
     async end(office, person) {
       await revoke(office, person)
-      await office.insist('POST /keys', { name: person.who, roles: [person.who] })
+      // A fresh key would be another principal, which `revoked` covers.
+      await office.insist('POST /keys', { name: person.who, roles: [person.who], fresh: false })
     },
   },
 }

@@ -15,6 +15,15 @@ describe('mutants', () => {
     expect(named.filter((name) => !isKnown(name))).toEqual([])
   })
 
+  it('name only tests that exist, as far as the source shows', () => {
+    // A title may be put together from a table, so its first words must do.
+    const isStale = (within) => {
+      const [file, title] = typeof within === 'string' ? within.split('#') : []
+      return title !== undefined && !sourceOf(file).includes(title.split(' ').slice(0, 3).join(' '))
+    }
+    expect(mutants.filter(({ within }) => isStale(within)).map(({ name, within }) => `${name}: ${within}`)).toEqual([])
+  })
+
   it('have unique names', () => {
     expect(new Set(mutants.map(({ name }) => name)).size).toBe(mutants.length)
   })

@@ -84,7 +84,7 @@ export const rightsMutants: readonly Mutant[] = [
     file: 'src/features/security/access/open-responses.ts',
     search: 'if (this.#isStale(entry)) response.destroy()',
     replace: '',
-    within: after('replaced'),
+    within: 'test/features/security/access/open-responses.test.ts',
   },
   {
     name: 'stream-outlives-its-grant',

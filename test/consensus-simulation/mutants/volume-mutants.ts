@@ -20,7 +20,7 @@ export const volumeMutants: readonly Mutant[] = [
     file: `${packages}/copies.ts`,
     search: 'if (found.size >= countMax) break',
     replace: 'if (found.size <= countMax) break',
-    within: writtenFiles('is reported below feature level 11'),
+    within: writtenFiles('takes what it has written under release 0.10.0'),
   },
   {
     name: 'update-takes-code-out-of-the-volume',
