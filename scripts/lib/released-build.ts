@@ -54,8 +54,9 @@ export async function releasedBuild({ commit }: { commit: string } = lastRelease
     await run('tar', ['-xf', 'source.tar'], { cwd })
     // test/environment.ts hides these certificates from tests.
     const env = { NODE_EXTRA_CA_CERTS: process.env['MACHINE_CA_CERTS'], ...process.env }
-    await run('npm', ['ci', '--include=dev', '--no-audit', '--no-fund'], { cwd, env })
-    await run('npm', ['run', 'build'], { cwd })
+    await run('npm', ['ci', '--include=dev', '--prefer-offline', '--no-audit', '--no-fund'], { cwd, env })
+    // Later releases have been built by their `prepare` script.
+    if (!existsSync(path.join(cwd, 'dist/cli/main.js'))) await run('npm', ['run', 'build'], { cwd })
     await run('mv', [cwd, staged])
     if (!existsSync(cli)) await rename(staged, dir)
   } finally {
