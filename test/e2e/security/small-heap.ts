@@ -48,7 +48,8 @@ beforeAll(async () => {
   const apiKeys = ['admin', 'viewer'].map((name) => ({ name, key: keyOf(name), roles: [name] }))
   cluster = await startLocalCluster({
     nodes: 1,
-    servers: { shaped: { ...server, args: [...server.args, 'stdio'] } },
+    // The server makes its large results one after another, so the last of ten calls waits for all.
+    servers: { shaped: { ...server, args: [...server.args, 'stdio'], timeoutMs: 280_000 } },
     config: { auth: { apiKeys }, mcp: { builtinTools: 'all' } },
     nodeArgs: ['--max-old-space-size=384'],
   })
