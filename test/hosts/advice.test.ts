@@ -47,13 +47,12 @@ it('stops for data below node_modules only if the server could move, and its ste
     quorate tool call memory__create_entities --args '{"entities":[{"name":"kept-note","entityType":"note","observations":[]}]}'`,
   )
   await on(1, 'quorate raft add-learner n2')
-  const before = await pid()
-  const said = await failureOf(`${install(first)} --yes`)
-  expect(await pid()).toBe(before)
-  expect(said.match(/FILE +\/.*/g)).toEqual([expect.stringMatching(/server-memory\/dist\/memory\.jsonl$/)])
-
+  // A cluster of this age upgrades only with all nodes stopped.
   await hosts[1].sh('systemctl stop quorate')
-  expect(await failureOf(install(first))).toContain('--data-saved')
+  const said = await failureOf(`${install(first)} --yes`)
+  expect(said.match(/FILE +\/.*/g)).toEqual([expect.stringMatching(/server-memory\/dist\/memory\.jsonl$/)])
+  expect(said).toContain('--data-saved')
+
   await hosts[1].sh('systemctl start quorate')
   await expect.poll(() => on(1, 'quorate raft remove n2 >/dev/null 2>&1; echo $?')).toMatch(/^0/)
   await untilHealthy(1)
@@ -63,8 +62,10 @@ it('stops for data below node_modules only if the server could move, and its ste
     .match(/^ {5}\S.*/gm)
     .map((line) => line.replaceAll(/SERVER|FILE|PLACE|SAVED/g, valueOf))
   await on(1, save)
+  await hosts[1].sh('systemctl stop quorate')
   console.log(await on(1, `${install(first)} --yes`))
-  await expect.poll(() => on(1, 'quorate upgrade status')).toContain(`feature level ${supportedFeatureLevel} of`)
+  await hosts[1].sh('systemctl start quorate')
+  await expect.poll(() => on(1, 'quorate upgrade status || true')).toContain(`feature level ${supportedFeatureLevel} of`)
   await expect.poll(() => on(1, 'quorate tool call memory__read_graph || true')).toContain('kept-note')
   await on(1, 'quorate tool call memory__delete_entities --args \'{"entityNames":["kept-note"]}\'')
   await on(1, putBack.join('\n'))
