@@ -32,7 +32,8 @@ async function startRelease(release) {
   const cluster = await startLocalCluster({
     nodes: 3,
     cli,
-    servers: { filed: inlineServer({ read: `() => 'from the file'` }) },
+    // The first releases refuse the key `sandbox`, which a test cluster would add.
+    servers: { filed: { ...inlineServer({ read: `() => 'from the file'` }), sandbox: undefined } },
     config: {
       ...(release.featureLevel >= 2 && { auth, registry: { allowCommands: true } }),
       node: { drainTimeoutMs: 1000 },
