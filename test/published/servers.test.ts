@@ -154,7 +154,8 @@ async function worksAgain(name: string): Promise<void> {
   )
 }
 
-describe.runIf(failsOver)('while the registry is off', () => {
+// A new node gets and starts every package, which can take ten minutes on two cores.
+describe.runIf(failsOver)('while the registry is off', { timeout: 2_400_000 }, () => {
   /** The node of each server that writes to a host folder. */
   const homes = new Map<string, string>()
 
