@@ -65,7 +65,9 @@ it('stops for data below node_modules only if the server could move, and its ste
   await hosts[1].sh('systemctl stop quorate')
   console.log(await on(1, `${install(first)} --yes`))
   await hosts[1].sh('systemctl start quorate')
-  await expect.poll(() => on(1, 'quorate upgrade status || true')).toContain(`feature level ${supportedFeatureLevel} of`)
+  await expect
+    .poll(() => on(1, 'quorate upgrade status || true'))
+    .toContain(`feature level ${supportedFeatureLevel} of`)
   await expect.poll(() => on(1, 'quorate tool call memory__read_graph || true')).toContain('kept-note')
   await on(1, 'quorate tool call memory__delete_entities --args \'{"entityNames":["kept-note"]}\'')
   await on(1, putBack.join('\n'))

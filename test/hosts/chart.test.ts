@@ -37,7 +37,10 @@ it('has a valid manifest', async () => {
 describe("an install of the last release's chart", () => {
   beforeAll(async () => {
     await sh(
-      guide('kubectl create secret tls').replace('--wait', '').replace(chart, `${shared}/released/package/${chart}`),
+      // No kubelet runs the chart's job.
+      guide('kubectl create secret tls')
+        .replace('--wait', '--no-hooks')
+        .replace(chart, `${shared}/released/package/${chart}`),
     )
   })
 

@@ -24,6 +24,8 @@ const patienceMs = 240_000
 const python = (environment, program, ...args) => ({
   command: `${fetched}/workflows/${environment}/bin/${program}`,
   args,
+  // The server for Git needs version 2.42, and Debian 12 has 2.39.
+  env: { PATH: `${fetched}/conda/bin:${process.env['PATH']}` },
   startTimeoutMs: patienceMs,
 })
 const fs = {
