@@ -21,7 +21,7 @@ describe('mutants', () => {
       const [file, title] = typeof within === 'string' ? within.split('#') : []
       return title !== undefined && !sourceOf(file).includes(title.split(' ').slice(0, 3).join(' '))
     }
-    expect(mutants.filter(({ within }) => isStale(within)).map(({ name, within }) => `${name}: ${within}`)).toEqual([])
+    expect(mutants.filter(({ within }) => isStale(within)).map(({ name }) => name)).toEqual([])
   })
 
   it('have unique names', () => {
